@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.scheduler_plan import PlannedChange
     from kvmha.tools.pacemaker.cib import Document, Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
+    from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
 
 def find_source(root: Element, seen: ResourceStatus | None) -> str:
@@ -29,21 +29,6 @@ def find_source(root: Element, seen: ResourceStatus | None) -> str:
     if any(each.operation == "stop" for each in failed):
         return ""
     return next((each.node for each in failed if each.operation == "migrate_to" and each.node in seen.nodes), "")
-
-
-def find_maintenance(live: Document, status: ClusterStatus, name: str) -> str:
-    """Return by what an administrator has the cluster leave a resource alone, or nothing."""
-    resource = live.records.resource(name)
-    meta = live.records.effective(resource).meta if resource is not None else {}
-    seen = status.resource(name)
-    nodes = [node.name for node in status.nodes if node.is_maintenance and seen and node.name in seen.nodes]
-    causes = {
-        "maintenance-mode is set": cib.is_true(live.records.properties.get("maintenance-mode", "")),
-        f"{' and '.join(nodes)} is in maintenance": bool(nodes),
-        "it has maintenance=true": cib.is_true(meta.get("maintenance", "")),
-        "it has is-managed=false": not cib.is_true(meta.get("is-managed", ""), default=True),
-    }
-    return next(filter(causes.get, causes), "")
 
 
 def predict_departure(host: Host, root: Element, name: str) -> PlannedChange | None:

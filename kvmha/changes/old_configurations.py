@@ -11,6 +11,7 @@ from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
 from kvmha.gather.guest_processes import libvirt_uri
 from kvmha.record import Record
+from kvmha.storage import definition_copies
 from kvmha.tools import libvirt
 from kvmha.tools.domain import disk_elements, disk_sources, parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
@@ -56,13 +57,18 @@ class History:
     def configurations(self) -> tuple[OldConfiguration, ...]:
         """Return the definitions in all old configurations that can be read, the newest first."""
         if self._configurations is None:
-            texts = (*_read_own_files(self._host), *self._read_other_files())
+            texts = (*_read_own_files(self._host), *self._read_other_files(FOLDER, OLD_FILE))
             known = filter(None, map(_parse, texts))
             self._configurations = tuple(sorted(known, key=lambda old: old.version, reverse=True))
         return self._configurations
 
-    def _read_other_files(self) -> Iterator[bytes]:
-        calls = [functools.partial(_read_files_at, self._host, uri) for uri in self._uris.values()]
+    def read_other_copies(self) -> list[definition_copies.NodeCopy]:
+        """Return the other nodes' copies of the definitions."""
+        texts = self._read_other_files(definition_copies.FOLDER, re.compile(re.escape(definition_copies.NAME)))
+        return list(map(definition_copies.parse_copy, texts))
+
+    def _read_other_files(self, folder: str, names: re.Pattern[str]) -> Iterator[bytes]:
+        calls = [functools.partial(_read_files_at, self._host, uri, folder, names) for uri in self._uris.values()]
         answers = self._host.call_in_parallel(calls, what="libvirt", timeout=TIMEOUT_S + 1.0) if calls else []
         for node, answer in zip(self._uris, answers):
             if isinstance(answer, BaseException):
@@ -117,10 +123,10 @@ def _read_own_files(host: Host) -> Iterator[bytes]:
             yield host.read_bytes(f"{FOLDER}/{name}", cib.MAX_BYTES)
 
 
-def _read_files_at(host: Host, uri: str) -> tuple[bytes, ...]:
+def _read_files_at(host: Host, uri: str, folder: str, names: re.Pattern[str]) -> tuple[bytes, ...]:
     libvirt.import_binding()
     there = libvirt_access.connect(host, uri, timeout=TIMEOUT_S)
-    return there.read_files(FOLDER, OLD_FILE, limit=TIMEOUT_S)
+    return there.read_files(folder, names, limit=TIMEOUT_S)
 
 
 def _parse(text: bytes) -> OldConfiguration | None:

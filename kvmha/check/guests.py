@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.check.remedies import set_meta
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, find_unknown_nodes, nodes_with
+from kvmha.facts.records import KEPT
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.disk_places import OTHER_DISK
@@ -179,13 +180,19 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
                     subject=guest.id,
                     message=f"cannot start on {node}: missing {', '.join(missing)}",
                     chain=f"config {guest.identity}",
-                    by_hand=_advise_ejecting(facts, guest, missing)
+                    by_hand=_advise_restoring(missing)
+                    or _advise_ejecting(facts, guest, missing)
                     or (
                         f"provide the missing parts on {node} (share a disk that the guest writes, never copy it), or "
                         "remove them from the definition on every node",
                         advise_step("kvmha cluster facts --publish", "tells the other nodes at once", node=node),
                     ),
                 )
+
+
+def _advise_restoring(missing: tuple[str, ...]) -> tuple[str, ...]:
+    is_lost = any(name.startswith(KEPT) for name in missing)
+    return (advise_step("kvmha guest undo --all", "puts the definitions back"),) if is_lost else ()
 
 
 def _advise_ejecting(facts: Facts, guest: GuestFacts, missing: tuple[str, ...]) -> tuple[str, ...]:

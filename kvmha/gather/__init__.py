@@ -13,8 +13,10 @@ from kvmha.gather.backup_programs import find_missing_programs
 from kvmha.gather.missing_files import JUDGE_LIMIT, LIBVIRT_FOLDER, URI, add_missing_files
 from kvmha.gather.secret_files import read_secret_files
 from kvmha.host import CommandError, CommandFailed
+from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.node_facts import REFUSED, GuestDefinition, NodeFacts
+from kvmha.storage import definition_copies
 from kvmha.tools import alert_conf
 from kvmha.tools.corosync import corosync_cmapctl, corosync_conf, corosync_quorumtool
 from kvmha.tools.domain import accelerator, parse_identity
@@ -152,12 +154,26 @@ def _digest(text: bytes) -> str:
 
 def query_kept_definitions(host: Host, paths: Iterable[str]) -> dict[str, bytes]:
     """Return the definitions that the cluster keeps, if any of these paths is one, by what stands for their paths."""
-    if not any(path.startswith(KEPT) for path in paths):
+    wanted = [path for path in paths if path.startswith(KEPT)]
+    if not wanted:
         return {}
     try:
-        return name_kept_definitions(guest_definitions.query(host, timeout=TIMEOUT))
-    except (CommandError, guest_definitions.DefinitionsError):
+        kept = name_kept_definitions(guest_definitions.query(host, timeout=TIMEOUT))
+    except guest_definitions.DefinitionsError:
+        kept = {}
+    except CommandError:
         return {}
+    return add_copied_definitions(host, kept, wanted)
+
+
+def add_copied_definitions(host: Host, kept: dict[str, bytes], paths: Iterable[str], cib: str = "") -> dict[str, bytes]:
+    """Return the cluster's definitions with the copies that a start on this node would use for the lost ones."""
+    if all(path in kept for path in paths if path.startswith(KEPT)):
+        return kept
+    try:
+        return name_kept_definitions(definition_copies.query(host, own_name(host), cib).current) | kept
+    except CommandError:
+        return kept
 
 
 def name_kept_definitions(stored: Mapping[str, StoredDefinition]) -> dict[str, bytes]:

@@ -13,7 +13,7 @@ from kvmha.facts.fence_times import fence_timeout
 from kvmha.facts.from_files import ring_facts
 from kvmha.facts.quorum_settings import quorum_settings
 from kvmha.facts.records import definition_path
-from kvmha.gather import durations, fence_trials, name_kept_definitions, read_definition
+from kvmha.gather import add_copied_definitions, durations, fence_trials, name_kept_definitions, read_definition
 from kvmha.gather.constraints import ConstraintReader
 from kvmha.gather.dependencies import Dependencies
 from kvmha.gather.missing_files import add_missing_files
@@ -115,6 +115,7 @@ def gather_definitions(
         kept = name_kept_definitions(cib_definitions.read(cib_reader.load(cib, source).root))
     except DefinitionsError:
         kept = {}
+    kept = add_copied_definitions(host, kept, guests, cib)
     definitions = tuple(
         read_definition(
             host, f"{folder}/{path.rpartition('/')[2]}" if folder and path not in kept else path, kept

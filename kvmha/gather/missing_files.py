@@ -23,6 +23,7 @@ from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.start_objects import StartObjects
 from kvmha.tools.linux import usb_devices
 from kvmha.tools.pacemaker import cib as cib_reader
+from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import is_true, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.qemu import qemu_img
@@ -170,11 +171,12 @@ def _is_missing(host: Host, path: str) -> bool:
 def publish_missing_files(host: Host, node: str, cib: str, facts: Facts) -> None:
     """Write what ``facts`` say of this node into its attribute, unless the live ``cib`` has it. Raises CommandError."""
     looked_at = {definition.path: definition for own in facts.nodes for definition in own.definitions or ()}
-    paths = {guest.id: definition_path(guest.resource.params) for guest in facts.guests}
+    guests = [guest for guest in facts.guests if consent.is_own(cib_reader.load(cib).records, guest.id)]
+    paths = {guest.id: definition_path(guest.resource.params) for guest in guests}
     missing = {
         # The record of the firmware's copies says that itself, and is never an hour behind.
         guest.id: tuple(file for file in guest.missing[node] if file != firmware_copies.MISSING)
-        for guest in facts.guests
+        for guest in guests
         if node in guest.missing
     }
     attributes = node_status.transient_attributes(cib_reader.load(cib).root).get(node, {})

@@ -10,7 +10,7 @@ import contextlib
 
 from kvmha.admission import room_check, safety
 from kvmha.changes import failures, lost_configurations
-from kvmha.changes.blocked_guest import BlockedGuest, find_maintenance, find_source
+from kvmha.changes.blocked_guest import BlockedGuest, find_source
 from kvmha.changes.change import find_guest, read_definitions
 from kvmha.changes.guest_store import START_TIMEOUT_S, claim_guests, query_cluster
 from kvmha.errors import UserError
@@ -25,7 +25,7 @@ from kvmha.policy.claims import CONTROL, MIGRATE, STOP
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.storage import left_disks
-from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, rest
+from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate, rest
 from kvmha.tools.pacemaker.cib import guest_definitions, guest_order, kept_stopped, move_constraint, target_role
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
@@ -353,7 +353,7 @@ class GuestPower:
 
     def _refuse_unmanaged(self) -> None:
         """Raise UserError if the cluster would do nothing now, and all of it whenever the maintenance ends."""
-        if cause := find_maintenance(self._live, self._store.status, self._name):
+        if cause := consent.find_maintenance(self._live, self._store.status, self._name):
             raise UserError(
                 f"{self._name}: not managed by the cluster: {cause} (have the cluster manage it again first)"
             )

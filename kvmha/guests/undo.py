@@ -12,17 +12,19 @@ from kvmha.guests.update_definition import store_definition
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import advise
+from kvmha.storage import definition_copies
 from kvmha.tools.domain import boot_order, graphics_passwords
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from kvmha.changes.guest_store import ChangeOptions
     from kvmha.guests.update_definition import Update
     from kvmha.host import Host
+    from kvmha.storage.definition_copies import NodeCopy
     from kvmha.tools.pacemaker.cib import Document, Element
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
@@ -83,18 +85,22 @@ def restore_all(host: Host, options: ChangeOptions) -> Restoration:
         )
     remedy = "the definitions are back; kvmha guest start starts a guest that is down"
     with claim_guests(host, options, *guests, kind=CONTROL, details="--all", remedy=remedy) as (operation, store):
-        known = {
-            name: kept
-            for old in reversed(store.history(next(iter(guests))).configurations())
-            for name, kept in old.definitions.items()
-        }
+        history = store.history(next(iter(guests)))
+        own = definition_copies.query(host, safety.own_node(host, store.status))
+        copies = [own, *history.read_other_copies()]
+        known = _find_last_definitions(history, copies) | own.current
+        newest = max(copies, key=lambda copy: _rank_records(copy, guests.values()))
         restored = {domain: known[domain] for domain in guests.values() if domain in known}
         if not restored:
             raise UserError("no node has readable definitions")
+        away = [node.name for node in store.status.nodes if node.kind == "member" and not node.is_online]
+        if away and not restored.keys() <= own.current.keys():
+            options.warn(f"{', '.join(away)}: offline, and may have later definitions")
 
         def edit(new: Element) -> None:
             definitions = guest_definitions.to_properties({**restored, **_readable_definitions(new)})
             own_properties.write(new, guest_definitions.PROPERTY, definitions)
+            own_properties.put_back(new, newest.lost_records)
 
         live = store.live
         store.refuse(conflicts.find_objections(host, live.text, live.edited(edit).text, warn=options.report))
@@ -109,6 +115,21 @@ def restore_all(host: Host, options: ChangeOptions) -> Restoration:
                 errors |= {name: f"not running: {reason}"} if reason else {}
         operation.end(bool(errors))
         return Restoration(guests=tuple(sorted(restored)), errors=errors)
+
+
+def _find_last_definitions(
+    history: old_configurations.History, copies: Iterable[NodeCopy]
+) -> dict[str, StoredDefinition]:
+    """Return each domain's definition from the latest configuration that had one."""
+    seen = [(old.version, *item) for old in history.configurations() for item in old.definitions.items()]
+    copied = [(each.seen_in, name, each.stored) for copy in copies for name, each in copy.guests.items()]
+    return {name: stored for _version, name, stored in sorted((*seen, *copied), key=lambda each: each[0])}
+
+
+def _rank_records(copy: NodeCopy, domains: Iterable[str]) -> tuple[bool, tuple[int, ...]]:
+    """Return what is highest for the copy that has the last records from before the loss of these definitions."""
+    versions = [copy.guests[name].seen_in for name in domains if name in copy.guests]
+    return bool(copy.lost_records), max(versions, default=())
 
 
 def _readable_definitions(root: Element) -> dict[str, StoredDefinition]:

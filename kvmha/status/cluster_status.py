@@ -32,7 +32,15 @@ from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, Prot
 from kvmha.policy.protection.guests import as_watched
 from kvmha.record import Record
 from kvmha.remedy import advise
-from kvmha.status import bookkeeping_status, check_table, command_status, guest_waits, power_status, split_status
+from kvmha.status import (
+    bookkeeping_status,
+    check_table,
+    command_status,
+    guest_waits,
+    lost_definitions,
+    power_status,
+    split_status,
+)
 from kvmha.status.guest_agents import GuestAgents
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
@@ -121,6 +129,7 @@ def gather_status(
     status = guest_waits.with_predicted_waits(status, snapshot, after)
     status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, live.reports)
     status = status.with_more(*server_room_losses.make_points(snapshot), *live.power)
+    status = status.with_more(*lost_definitions.make_points(source.document.text))
     status = _with_site(host, status, source)
     if source.status is not None:
         status = _with_pools(host, guest_waits.with_current_waits(host, status, after, of_libvirt), source)

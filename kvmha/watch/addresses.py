@@ -14,7 +14,7 @@ from kvmha.operations import claims
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import CONTROL
 from kvmha.tools.domain import addresses, parse_identity
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import definition_changes
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
@@ -33,6 +33,7 @@ def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> b
     device_addresses.remove_stand_in(host)
     own = [each.id for each in context.document.records.primitives() if each.params.get("definition")]
     own = [name for name in own if (seen := context.status.resource(name)) and seen.nodes == (context.here,)]
+    own = [name for name in own if consent.may_act(context.document, context.status, name)]
     due = _find_due(host, context.document.root, own)
     if not due:
         return True

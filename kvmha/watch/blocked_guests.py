@@ -9,6 +9,7 @@ from kvmha.ocf import state_file
 from kvmha.policy import guest_state
 from kvmha.storage import full_storage
 from kvmha.storage.disks import find_written_disks
+from kvmha.tools.pacemaker import consent
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -24,6 +25,8 @@ def resume_blocked_guests(context: MigrationContext, say: Callable[[str], None])
     """Resume those of this node that may have room; tell whether none is paused so. Raises CommandError."""
     pids = {guest: pid for guest in context.guests_on(context.here) if (pid := _find_paused_process(guest))}
     for guest, pid in pids.items():
+        if not consent.may_act(context.document, context.status, guest.name):
+            continue
         status = context.status.resource(guest.name)
         has_stayed = state_file.read(context.host, guest_state.STAYED_FILE, guest.name).get("pid") == str(pid)
         if has_stayed and status is not None and status.is_blocked and _may_go_on(guest, context.here):

@@ -7,7 +7,7 @@ import functools
 from kvmha.changes import change, open_disks, resource_change
 from kvmha.changes.guest_store import read_description
 from kvmha.description import primary_role
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
 TYPE_CHECKING = False
@@ -40,6 +40,8 @@ def _untie(
     for name in (name for name, disks in ties.items() if recorded.intersection(disks)):
         seen, resource = context.status.resource(name), change.find_guest(live, name)
         if seen is None or seen.nodes not in ((), (context.here,)):
+            continue
+        if not consent.is_managed(context.document, context.status, name):
             continue
         before = change.describe_cluster(context.host, live, described, name)
         kept = definitions.get(resource.params.get("domain", "")) if resource.params.get("definition") else None

@@ -11,7 +11,7 @@ from kvmha.changes.blocked_guest import find_source
 from kvmha.migration.disk_copy import recover_disk_copy
 from kvmha.operations import claims
 from kvmha.policy.claims import DRAIN, READ
-from kvmha.tools.pacemaker import cib, rest
+from kvmha.tools.pacemaker import cib, consent, rest
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
@@ -35,6 +35,8 @@ def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> 
     ends = {name: move_constraint.find_end(root, name) for name in move_constraint.constrained_resources(root)}
     first = min((node.name for node in context.status.nodes if node.is_online and node.kind == "member"), default="")
     for name, end in ends.items():
+        if not consent.is_managed(context.document, context.status, name):
+            continue
         holder = move_constraint.held_node(root, name)
         if find_source(root, context.status.resource(name)):
             # It goes with the block (failed_migrations).

@@ -14,7 +14,7 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.changes.blocked_guest import BlockedGuest, find_maintenance, find_source, predict_departure
+from kvmha.changes.blocked_guest import BlockedGuest, find_source, predict_departure
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.migration.context import GUEST_AGENT, PRIMARY_AGENT, MigrationContext
@@ -22,7 +22,7 @@ from kvmha.nodes.lock import HeldError
 from kvmha.operations.frame import operate
 from kvmha.policy.claims import MIGRATE
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.pacemaker import cib, probes
+from kvmha.tools.pacemaker import cib, consent, probes
 from kvmha.tools.pacemaker.cib import move_constraint, node_status, stay_constraint
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.tools.qemu import qemu_process
@@ -72,7 +72,7 @@ def _find_blocked(context: MigrationContext) -> dict[str, str]:
     live = context.document
     names = (each.id for each in live.records.primitives() if live.records.effective(each).agent == GUEST_AGENT)
     sources = {name: find_source(live.root, context.status.resource(name)) for name in names}
-    return {name: node for name, node in sources.items() if node and not find_maintenance(live, context.status, name)}
+    return {name: node for name, node in sources.items() if node and consent.may_act(live, context.status, name)}
 
 
 def _shut_down(context: MigrationContext, say: Callable[[str], None]) -> None:
@@ -173,7 +173,9 @@ def end_stays(context: MigrationContext, facts: Facts, retries: Retries) -> bool
     stays = stay_constraint.read(context.document.root)
     for name, node in stays.items():
         seen = context.status.resource(name)
-        if seen is None or not seen.is_managed or seen.pending or seen.nodes not in ((), (context.here,)):
+        if seen is None or seen.is_blocked or seen.pending or seen.nodes not in ((), (context.here,)):
+            continue
+        if not consent.is_managed(context.document, context.status, name):
             continue
         end = functools.partial(move_constraint.end_stay, resource=name)
         departure = predict_departure(context.host, context.document.edited(end).root, name)

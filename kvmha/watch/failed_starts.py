@@ -1,14 +1,13 @@
 """Have the cluster forget a start that has failed on this node, when its cause is over.
 
-Invariant: that disturbs nothing that runs, and is done only for kvmha's agents and for fence devices.
+Invariant: that disturbs nothing that runs.
 """
 
 from __future__ import annotations
 
-from kvmha.changes.blocked_guest import find_maintenance
 from kvmha.errors import UserError
 from kvmha.operations import claims
-from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
+from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status, simulated_events, target_role
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.watch import causes
@@ -60,8 +59,7 @@ def _list_failed(live: Document, status: ClusterStatus, here: str) -> list[Resou
     return [
         each
         for each in resources
-        if each.is_fence_device or each.agent.startswith("ocf:kvmha:")
-        if not target_role.is_stopped(live.records, each) and not find_maintenance(live, status, each.id)
+        if not target_role.is_stopped(live.records, each) and consent.may_act(live, status, each.id)
     ]
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.ocf import state_file
-from kvmha.tools.pacemaker import cib, ended_migrations, last_failures, rest
+from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, rest
 from kvmha.tools.pacemaker.cib import history_marks, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.watch.cancelled_monitors import list_cancelled_remarks
@@ -16,22 +16,29 @@ from kvmha.watch.cancelled_monitors import list_cancelled_remarks
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
+    from kvmha.migration.context import MigrationContext
     from kvmha.tools.pacemaker.cib import Document
 
 ATTEMPTS = 3
 ATTEMPTS_FILE = ("history", "attempts")
 
 
-def forget_migrations(host: Host, here: str) -> bool:
+def forget_migrations(context: MigrationContext) -> bool:
     """Forget the migrations away from this node; tell whether nothing is left to do. Raises CommandError."""
-    root = cib.query_document(host).root
-    if not any(entry.node == here for entry in stale_history.list_ended_migrations(root)):
+    host = context.host
+    live = cib.query_document(host)
+    root = live.root
+
+    def is_due(entry: stale_history.Entry) -> bool:
+        return entry.node == context.here and consent.may_act(live, context.status, entry.resource)
+
+    if not any(map(is_due, stale_history.list_ended_migrations(root))):
         return True
     # A command that moves guests is about to order the next move, and forgets them all at its end.
     moved = move_constraint.constrained_resources(root)
     if any(move_constraint.moving_until(root, name) > host.wall_clock() for name in moved):
         return False
-    return ended_migrations.forget(host, lambda entry: entry.node == here)
+    return ended_migrations.forget(host, is_due)
 
 
 def clear_last_failures(host: Host, here: str) -> bool:

@@ -9,7 +9,7 @@ import functools
 
 from kvmha import alert, decision_journal
 from kvmha.errors import UserError
-from kvmha.facts.records import GUEST_AGENT, PRIMARY_AGENT
+from kvmha.facts.records import PRIMARY_AGENT
 from kvmha.gather import node_bridges
 from kvmha.migration import balance
 from kvmha.migration.context import MigrationContext
@@ -21,6 +21,7 @@ from kvmha.policy import cut_networks
 from kvmha.policy.claims import MIGRATE
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
+from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
@@ -99,7 +100,8 @@ def _send_alerts(context: MigrationContext, reports: Mapping[str, CutNetworks | 
 
 
 def _list_needed(context: MigrationContext, facts: Facts) -> list[str]:
-    guests = [guest for guest in facts.guests if context.here in facts.allowed_nodes(guest.id)]
+    own = [guest for guest in facts.guests if consent.is_own(context.cib, guest.id)]
+    guests = [guest for guest in own if context.here in facts.allowed_nodes(guest.id)]
     return sorted({name for guest in guests for name in _list_networks(guest)})
 
 
@@ -129,10 +131,15 @@ def _rank_nodes(context: MigrationContext, facts: Facts, root: Element) -> None:
     status, avoided = context.refresh() if reports else context.status, {}
     for guest in facts.guests if reports else ():
         seen = status.resource(guest.id)
-        if seen is not None and editor.find_element(root, guest.id) is not None:
+        if (
+            seen is not None
+            and editor.find_element(root, guest.id) is not None
+            and consent.is_own(context.cib, guest.id)
+        ):
             cut = cut_networks.find_cut_nodes(reports, _list_networks(guest))
             avoided[guest.id] = cut_networks.find_avoided(cut, _list_usable(context, facts, guest.id), seen.nodes)
-    network_constraint.write(root, avoided)
+    unmanaged = [guest.id for guest in facts.guests if not consent.is_managed(context.document, status, guest.id)]
+    network_constraint.write(root, avoided, untouched=unmanaged)
 
 
 def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
@@ -150,8 +157,10 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
         names = (*_list_networks(guest), cut_networks.name_ports(guest.id))
         cut = cut_networks.find_cut_nodes(facts.cut_networks, names)
         targets = [node for node in _list_usable(context, facts, guest.id) if node not in cut]
-        is_here = seen is not None and seen.nodes == (context.here,) and guest.resource.agent == GUEST_AGENT
+        is_here = seen is not None and seen.nodes == (context.here,)
         if not (is_here and targets and still_cut.intersection(names) and _is_due(host, guest.id)):
+            continue
+        if not consent.may_act(context.document, context.status, guest.id):
             continue
         if not is_quiet(host):
             break

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from kvmha.pools import absent_nodes
 from kvmha.resources.virtual_domain import started_domains
-from kvmha.tools.pacemaker import crm_resource
+from kvmha.tools.pacemaker import consent, crm_resource
 from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
@@ -28,6 +28,8 @@ def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]
     paused = [guest for guest in context.guests_on(context.here) if is_paused_for_migration(guest)]
     online = [node.name for node in context.status.nodes if node.is_online]
     for guest in paused:
+        if not consent.may_act(context.document, context.status, guest.name):
+            continue
         others = set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status)
         if guest.blocked_on and not has_copy_on(guest, others) and is_quiet(context.host):
             say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")

@@ -8,6 +8,7 @@ from kvmha.nodes.lock import HeldError
 from kvmha.pools import lone_replica, replica_bans
 from kvmha.pools.live_pools import open_pools
 from kvmha.pools.repair import repair_node
+from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
@@ -49,7 +50,7 @@ def catch_up(context: MigrationContext, say: Callable[[str], None]) -> bool:
     due = replica_bans.list_due(live, pool_disks.read(live).values())
     if not any(name == context.here for name, _words, _disk in due) or node is None:
         return True
-    if node.is_standby or node.is_maintenance:
+    if node.is_standby or not consent.is_node_managed(live, node):
         return True
     if not node.is_online or not is_quiet(context.host):
         return False

@@ -24,8 +24,9 @@ from kvmha.migration.context import MigrationContext
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
+from kvmha.storage import definition_copies
 from kvmha.tools.linux import run_space
-from kvmha.tools.pacemaker import lost_nodes, rest
+from kvmha.tools.pacemaker import consent, lost_nodes, rest
 from kvmha.tools.pacemaker.cib import disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.watch import (
@@ -69,7 +70,7 @@ def remove_history_soon(host: Host) -> None:
         host.remove(DONE)
         context = MigrationContext(host)
         for _ in host.poll(HISTORY_WAIT_S, HISTORY_INTERVAL_S):
-            if not context.status.has_majority or history.forget_migrations(host, context.here):
+            if not context.status.has_majority or history.forget_migrations(context):
                 return
     finally:
         host.unlock(lock)
@@ -120,6 +121,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     steps: tuple[Callable[[], bool], ...] = (
         functools.partial(full_pools.guard_thin_pools, context, say),
         functools.partial(update_coordinator, context, say),
+        functools.partial(definition_copies.renew, host, context.here, text),
         end_restart,
         functools.partial(_note_standby, context),
         functools.partial(configurations.follow_configuration, context, say),
@@ -141,7 +143,7 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
         functools.partial(end_stays, context, facts, retries),
         functools.partial(networks.move_guest_away, context, facts, say),
         functools.partial(addresses.record_addresses, context, say),
-        functools.partial(history.forget_migrations, host, context.here),
+        functools.partial(history.forget_migrations, context),
         functools.partial(history.clear_last_failures, host, context.here),
         functools.partial(retry_starts, context, facts, retries),
         functools.partial(_forget_retries, context, retries),
@@ -187,6 +189,8 @@ def _record_disks(context: MigrationContext, facts: Facts, root: Element) -> Non
     for guest in facts.guests:
         seen, own = context.status.resource(guest.id), facts.definitions_of(guest.resource).get(context.here)
         if own is None or own.missing or seen is None or seen.nodes != (context.here,) or seen.pending:
+            continue
+        if not consent.may_act(context.document, context.status, guest.id):
             continue
         key, record = guest_disks.find_key(facts, guest.resource), guest_disks.find_record(facts, guest.resource)
         recorded = record.places if record is not None else {}

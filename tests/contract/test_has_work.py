@@ -17,7 +17,7 @@ from kvmha.policy import backup_records, disk_snapshots, pool_state
 from kvmha.policy.guest import NO_ROOM_MARK
 from kvmha.policy.pool_state import PoolProblem, PoolSample
 from kvmha.pools import stored_samples
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, first_cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, shutdown_hold, ups_drain
 from kvmha.tools.systemd import timer_rest
 from tests.fakes import FakeHost
@@ -79,6 +79,24 @@ def test_each_timer_that_fires_more_than_once_an_hour_asks_first(checkout):
     assert {timer.stem.removeprefix("kvmha-") for timer in folder.glob("*.timer")} == {*asking, *rare} - {"pools"}
     for name in asking:
         assert f"\nExecCondition=/usr/lib/kvmha/has-work {name}\n" in (folder / f"kvmha-{name}.service").read_text()
+
+
+def test_nothing_starts_in_a_cluster_that_kvmha_has_neither_set_up_nor_a_resource_in(node, checkout):
+    unordered = ["after-fencing", "fence-prove", "incidents", "start-files", "watch"]
+    names = [unit.stem.removeprefix("kvmha-") for unit in (checkout / "packaging/systemd").glob("*.service")]
+    foreign = CONFIGURATION.replace('"kvmha"', '"heartbeat"')
+    node.root = cib.parse_tree(foreign)
+    own_properties.write(node.root, "kvmha-places", {"kvmha-places-web1": "from before adopt --back"})
+    assert node.list_started(names) == []
+    stored_description.write(node.root, PLAIN)
+    assert node.list_started(unordered) == unordered
+    for own in (CONFIGURATION, first_cib.fill(EMPTY_CIB)):
+        node.root = cib.parse_tree(own)
+        assert node.list_started(unordered) == unordered
+    # Pacemaker could not save the first resource.
+    node.root = cib.parse_tree(foreign)
+    node.answer(cibadmin="")
+    assert node.list_started(unordered) == unordered
 
 
 def test_an_idle_node_starts_nothing(node):

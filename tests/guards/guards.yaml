@@ -2073,6 +2073,14 @@ left-disk-is-started:
   tests:
     - unit/storage/test_left_disks.py::test_the_agent_refuses_only_a_definition_from_before_the_move
 
+stale-copy-is-started:
+  harm: a node that has missed a move starts the guest from its copy of the definition
+  file: storage/definition_copies.py
+  text: 'old.is_current and has_seen_all and'
+  instead: 'old.is_current and'
+  tests:
+    - unit/storage/test_definition_copies.py::test_a_node_whose_pacemaker_saves_no_more_may_have_missed_one
+
 returning-node-wins:
   harm: a fenced node returns with the configuration of its own part of a split
   file: alert/after_fencing.py

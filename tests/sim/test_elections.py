@@ -99,7 +99,7 @@ def test_the_history_of_a_pair_on_drbd_is_forgotten(form):
 def test_a_guest_that_has_gone_and_come_back_keeps_its_process(monkeypatch, mocker):
     world = timers.stop(clusters.three_nodes())
     with monkeypatch.context() as unwatched:
-        unwatched.setattr(history, "forget_migrations", lambda _host, _here: True)
+        unwatched.setattr(history, "forget_migrations", lambda _context: True)
         for node in ("n3", "n2"):
             location = f'<rsc_location id="by-hand" rsc="db1" node="{node}" score="INFINITY"/>'
             run(world, "cibadmin --modify --allow-create --scope constraints --xml-text", location)

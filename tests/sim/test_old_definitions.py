@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 
 from kvmha.policy.pools import KEPT_S
+from kvmha.storage import definition_copies
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, own_properties, pool_disks
 from tests.sim import clusters, invariants, pair
 from tests.sim.guests import STOP
+from tests.sim.tools import timers
 from tests.sim.verbs.guests import find_defined, find_root
 
 NEW = f"memory=512M vcpu=1 disk=16M network=none image={pair.IMAGE} --stopped"
@@ -110,5 +112,9 @@ def test_lost_definitions_are_checked_when_they_come_back():
     xml = find_defined(world, "db1").xml.replace(">db1<", ">new1<").replace("<uuid>6462", "<uuid>6463")
     world.nodes["n1"].files.put("/root/new1.xml", xml)
     pair.edit_cib(world, lambda root: guest_definitions.write(root, {"web1": guest_definitions.read(root)["web1"]}))
+    assert "db1-vda.qcow2 is a disk of" in world.kvmha("n1", "guest add /root/new1.xml --stopped", rc=2).err
+    timers.stop(world)
+    for node in world.nodes:
+        world.run(node, "rm", definition_copies.PATH)
     world.kvmha("n1", "guest add /root/new1.xml --stopped", rc=0)
     assert "db1-vda.qcow2 is a disk of" in world.kvmha("n1", "guest undo --all", rc=2).err

@@ -1,7 +1,7 @@
 """The definition that the cluster keeps of a guest, in Pacemaker's configuration (definition=cluster).
 
-Invariant: such a guest is started from nothing else. A file or a persistent domain of a node may be older than the
-guest's last run, and name a disk that it has not written to since.
+Invariant: such a guest is started from nothing else, or from a copy that is known to be current. A file or a persistent
+domain of a node may be older than the guest's last run, and name a disk that it has not written to since.
 """
 
 from __future__ import annotations
@@ -18,6 +18,10 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
+    from kvmha.storage.definition_copies import NodeCopy
+    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+
+REMEDY = "kvmha guest undo --all restores it"
 
 QUERY_LIMIT = 10.0
 """Seconds for one answer of the cluster's configuration."""
@@ -28,10 +32,10 @@ WAIT_SHARE = 2 / 3
 RETRY_INTERVAL = 1.0
 
 
-def read_definition(agent: VirtualDomain) -> tuple[GuestIdentity, str]:
-    """Return the guest's identity and definition, with passwords; ask again while the configuration does not answer.
+def read_definition(agent: VirtualDomain) -> tuple[GuestIdentity, str, NodeCopy | None]:
+    """Return the guest's identity and definition, with passwords, and the node's copy if it is from there.
 
-    Raises OcfError.
+    Asks again while the configuration does not answer. Raises OcfError.
     """
     host, name = agent.host, agent.param("domain")
     started_at, limit = host.now(), agent.time_left() * WAIT_SHARE
@@ -84,16 +88,12 @@ def _would_lose_tpm(agent: VirtualDomain, guest: GuestIdentity) -> bool:
     return bool(xml) and forgets_tpm(xml)
 
 
-def _query_definition(agent: VirtualDomain, *, timeout: float) -> tuple[GuestIdentity, str]:
-    """Return the guest's identity and definition. Raises OcfError; CommandError if the configuration is silent."""
+def _query_definition(agent: VirtualDomain, *, timeout: float) -> tuple[GuestIdentity, str, NodeCopy | None]:
+    """Ask once for what ``read_definition`` returns. Raises OcfError; CommandError without an answer."""
     name = agent.param("domain")
-    try:
-        stored = guest_definitions.query(agent.host, timeout=timeout).get(name)
-    except DefinitionsError as error:
-        raise OcfError(codes.ERR_GENERIC, f"{name}: cannot read its definition: {error}") from None
-    if stored is None:
-        reason = f"{name}: no definition in the cluster's configuration (kvmha guest undo --all restores it)"
-        raise OcfError(codes.ERR_INSTALLED, reason)
+    stored, copy = query_stored(agent, name, timeout=timeout)
+    if copy is not None and agent.env.action == "start":
+        agent.report.log(f"{name}: using this node's copy of its definition ({REMEDY})", warning=True)
     xml = stored.xml
     if stored.passwords:
         from kvmha.tools.domain import graphics_passwords
@@ -105,4 +105,27 @@ def _query_definition(agent: VirtualDomain, *, timeout: float) -> tuple[GuestIde
         raise OcfError(codes.ERR_INSTALLED, f"{name}: the cluster's definition cannot be used: {error}") from None
     if guest.name != name:
         raise OcfError(codes.ERR_INSTALLED, f"{name}: its definition in the cluster has the name {guest.name}")
-    return guest, xml
+    return guest, xml, copy
+
+
+def query_stored(agent: VirtualDomain, name: str, *, timeout: float) -> tuple[StoredDefinition, NodeCopy | None]:
+    """Return a stored definition, with this node's copy if it is from there. Raises OcfError, CommandError."""
+    try:
+        stored = guest_definitions.query(agent.host, timeout=timeout).get(name)
+    except DefinitionsError as error:
+        refusal = OcfError(codes.ERR_GENERIC, f"{name}: cannot read its definition: {error}")
+    else:
+        if stored is not None:
+            return stored, None
+        refusal = OcfError(codes.ERR_INSTALLED, f"{name}: no definition in the cluster's configuration ({REMEDY})")
+    from kvmha.storage import definition_copies
+
+    host = agent.host
+    copy = host.call_with_timeout(
+        lambda: definition_copies.query(host, agent.env.node), what=definition_copies.PATH, timeout=timeout
+    )
+    if name in copy.current:
+        return copy.current[name], copy
+    if name in copy.guests:
+        agent.report.log(f"{name}: this node's copy of its definition may be outdated, and is not used", warning=True)
+    raise refusal

@@ -19,6 +19,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.migration_parameters import HasParameters
+    from kvmha.storage.definition_copies import NodeCopy
 
 READ_LIMIT = 10.0
 """Seconds for reading a file, which may lie on a file server that does not answer."""
@@ -38,6 +39,8 @@ class Definition(Record):
     xml: str
     is_persistent: bool = False
     """The definition is libvirt's, of the domain that the parameter ``domain`` names, and not from a file."""
+    node_copy: NodeCopy | None = None
+    """Where it is from, if the cluster has lost it."""
 
 
 def read_definition(agent: VirtualDomain) -> Definition:
@@ -50,8 +53,8 @@ def read_definition(agent: VirtualDomain) -> Definition:
     if agent.param("definition"):
         from kvmha.resources.virtual_domain import cluster_definition
 
-        guest, xml = cluster_definition.read_definition(agent)
-        return Definition(guest=guest, xml=xml)
+        guest, xml, copy = cluster_definition.read_definition(agent)
+        return Definition(guest=guest, xml=xml, node_copy=copy)
     return _read_from_libvirt(agent)
 
 

@@ -12,9 +12,10 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import OWN, SHARED, DiskRecord
+from kvmha.resources.virtual_domain.cluster_definition import query_stored
 from kvmha.storage import left_disks
 from kvmha.storage.places import read_places_within
-from kvmha.tools.pacemaker import cluster_mounts, crm_attribute, guest_definitions
+from kvmha.tools.pacemaker import cluster_mounts, crm_attribute
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -33,6 +34,7 @@ def claim_disks(agent: VirtualDomain, definition: Definition) -> None:
     name = agent.env.instance
     try:
         places, record = _query_cluster(agent, key, places)
+        record = record or _find_lost_record(definition, key)
         for path in disk_places.find_other_disks(record, agent.env.node, places):
             assert record is not None, "without one nothing is another disk"
             where = disk_places.describe_place(record.places[path], record.nodes[0])
@@ -53,15 +55,17 @@ def list_own_disks(agent: VirtualDomain, definition: Definition) -> list[str]:
     return [path for path, place in places.items() if place == OWN]
 
 
+def _find_lost_record(definition: Definition, key: str) -> DiskRecord | None:
+    lost = definition.node_copy.lost_records.get(disk_places.BLOCK, {}) if definition.node_copy else {}
+    return disk_places.parse_record(lost.get(disk_places.property_name(key), ""))
+
+
 def _refuse_left_disks(agent: VirtualDomain, definition: Definition) -> None:
     marks = left_disks.find(agent.host, definition.xml) if agent.param("definition") else []
     if not marks:
         return
     name = agent.env.instance
-    try:
-        stored = guest_definitions.query(agent.host, timeout=min(LIMIT_S, agent.time_left() / 4))[definition.guest.name]
-    except (guest_definitions.DefinitionsError, KeyError):
-        raise OcfError(codes.ERR_GENERIC, f"{name}: its definition has gone during the start") from None
+    stored, _copy = query_stored(agent, definition.guest.name, timeout=min(LIMIT_S, agent.time_left() / 4))
     for mark in marks:
         if mark.is_newer_than(stored):
             raise OcfError(codes.ERR_GENERIC, mark.describe(name))

@@ -10,7 +10,9 @@ from __future__ import annotations
 
 from kvmha.host import CommandError
 from kvmha.ocf import codes
+from kvmha.ocf.agent import OcfError
 from kvmha.resources.virtual_domain import started_domains
+from kvmha.resources.virtual_domain.cluster_definition import query_stored
 from kvmha.resources.virtual_domain.running_disks import describe_difference, disks_by_target, is_same_disk
 from kvmha.tools.domain import DomainXmlError, disk_sources
 from kvmha.tools.domain.disks import PATH_ATTRIBUTES, Disk, parse_lasting_disks
@@ -20,9 +22,15 @@ from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from kvmha.policy.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
+    from kvmha.storage.definition_copies import NodeCopy
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+
+ANY_REVISION = 1_000_000
+"""For a mark that speaks against all earlier definitions."""
 
 SHARE = 1 / 5
 """Share of the action's time for one command; a change takes four."""
@@ -43,9 +51,7 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
     before, now = disks_by_target(started.disks if started is not None else ""), disks_by_target(disks)
     try:
         running = parse_lasting_disks(agent.host.read(f"{qemu_process.STATUS_FOLDER}/{guest.name}.xml"))
-        stored = guest_definitions.query(agent.host, timeout=agent.time_left() * SHARE).get(guest.name)
-        if stored is None:
-            return "no definition in the cluster's configuration (kvmha guest undo --all restores it)"
+        stored, copy = query_stored(agent, guest.name, timeout=agent.time_left() * SHARE)
         defined = parse_lasting_disks(stored.xml)
         moved = [
             target
@@ -57,12 +63,17 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
         for target, (new, old) in places.items():
             if not is_same_disk(agent, _parse_source(before.get(target, "")), defined[target]):
                 return f"{target} is {new}, the cluster's definition says {old}: a restart would go to that ({remedy})"
-    except (CommandError, DefinitionsError, DomainXmlError, OSError) as error:
+    except OcfError as refusal:
+        _mark_left_disks(agent, guest, before, running)
+        return refusal.reason.removeprefix(f"{guest.name}: ")
+    except (CommandError, DomainXmlError, OSError) as error:
         return f"cannot compare its disks with the cluster's definition: {error}"
     try:
         if moved:
-            _write(agent, guest, stored, moved)
+            _write(agent, guest, stored, moved, copy)
     except (CommandError, DefinitionsError, OSError) as error:
+        if copy is not None:
+            _mark_left_disks(agent, guest, before, running)
         new, old = places[moved[0]]
         return f"{moved[0]} is {new}, the cluster's definition says {old}, and cannot be changed: {error}"
     for target, (new, old) in places.items():
@@ -86,6 +97,26 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
     return f"{messages[0]} ({remedy})" if messages else ""
 
 
+def _mark_left_disks(
+    agent: VirtualDomain, guest: GuestIdentity, before: dict[str, str], running: Mapping[str, Disk]
+) -> None:
+    """Keep the other nodes from starting the guest from their copies, where no definition can follow its disks."""
+    from kvmha.storage import left_disks
+
+    for target in sorted(before.keys() & running.keys()):
+        old = _parse_source(before[target])
+        if not is_same_disk(agent, old, running[target]):
+            mark = left_disks.LeftDisk(
+                uuid=guest.uuid,
+                source=old.image.label,
+                successor=running[target].image.label,
+                revision=ANY_REVISION,
+                changed_at=agent.host.wall_clock(),
+            )
+            left_disks.keep(agent.host, [mark])
+            left_disks.write_beside(agent.host, mark)
+
+
 def _parse_source(source: str) -> Disk:
     """Return what a disk was written to, from the attributes that qemu_process.read_disks has returned for it."""
     kind = next((kind for kind, name in PATH_ATTRIBUTES.items() if f" {name}='" in f" {source}"), "")
@@ -93,7 +124,9 @@ def _parse_source(source: str) -> Disk:
     return parse_lasting_disks(f"<domain><devices>{disk}</devices></domain>")["vda"]
 
 
-def _write(agent: VirtualDomain, guest: GuestIdentity, stored: StoredDefinition, moved: list[str]) -> None:
+def _write(
+    agent: VirtualDomain, guest: GuestIdentity, stored: StoredDefinition, moved: list[str], copy: NodeCopy | None
+) -> None:
     """Write the new places of these disks. Raises CommandError, DefinitionsError."""
     host = agent.host
     # Not the definition for a restart, which may be that of a persistent domain.
@@ -110,4 +143,9 @@ def _write(agent: VirtualDomain, guest: GuestIdentity, stored: StoredDefinition,
         changed_by=f"{guest_definitions.AGENT} {agent.env.action}",
         changed_on=agent.env.node,
     )
-    cib_definitions.replace(host, guest.name, stored, changed, timeout=agent.time_left() * SHARE)
+    timeout = agent.time_left() * SHARE
+    if copy is None:
+        cib_definitions.replace(host, guest.name, stored, changed, timeout=timeout)
+    else:
+        # That outdates the copies of all nodes.
+        cib_definitions.replace(host, guest.name, None, changed, timeout=timeout, lost_records=copy.lost_records)

@@ -38,6 +38,10 @@ class DefinitionsError(Exception):
     """The stored definitions cannot be read; the message says why. They must then not be written over."""
 
 
+class DamagedError(DefinitionsError):
+    """No version of kvmha can read them."""
+
+
 class StoredDefinition(Record):
     """A guest's definition, and its last change."""
 
@@ -92,7 +96,7 @@ def from_properties(properties: Mapping[str, str]) -> dict[str, StoredDefinition
             for name, values in content["guests"].items()
         }
     except (ValueError, KeyError, TypeError, AttributeError, zlib.error):
-        raise DefinitionsError(
+        raise DamagedError(
             with_remedy(f"the property {PROPERTY} is damaged", advise("kvmha guest undo --all", "restores it"))
         ) from None
 

@@ -35,7 +35,15 @@ def write(root: Element, definitions: Mapping[str, StoredDefinition]) -> None:
     named_disks.keep(root, before, definitions)
 
 
-def replace(host: Host, name: str, old: StoredDefinition, new: StoredDefinition, *, timeout: float) -> None:
+def replace(
+    host: Host,
+    name: str,
+    old: StoredDefinition | None,
+    new: StoredDefinition,
+    *,
+    timeout: float,
+    lost_records: Mapping[str, Mapping[str, str]] | None = None,
+) -> None:
     """Write a guest's definition in the live configuration, in place of the one that it was made from.
 
     Raises CommandError, and DefinitionsError if that is no longer the current one.
@@ -45,6 +53,7 @@ def replace(host: Host, name: str, old: StoredDefinition, new: StoredDefinition,
         definitions = read(root)
         if definitions.get(name) != old:
             raise DefinitionsError(f"the definition of {name} was changed at the same time by another command")
+        own_properties.put_back(root, lost_records or {})
         write(root, {**definitions, name: new})
 
     try:

@@ -12,7 +12,7 @@ from kvmha.tools.pacemaker.cib import editor
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from kvmha.tools.pacemaker.cib import Element
 
@@ -22,12 +22,12 @@ WEAK = re.compile(r"-[0-9]{1,5}")
 """Scores of colocations that pass on less than a tenth of SCORE, which a guest's stickiness outweighs."""
 
 
-def write(root: Element, avoided: Mapping[str, tuple[str, ...]]) -> None:
-    """Have a configuration avoid exactly these nodes, by guest."""
-    repelling = _find_repelling(root)
-    wanted = {guest: nodes for guest, nodes in avoided.items() if nodes and guest not in repelling}
+def write(root: Element, avoided: Mapping[str, tuple[str, ...]], *, untouched: Collection[str] = ()) -> None:
+    """Have a configuration avoid exactly these nodes, by guest; the ``untouched`` guests keep what they have."""
+    left_out = _find_repelling(root).union(untouched)
+    wanted = {guest: nodes for guest, nodes in avoided.items() if nodes and guest not in left_out}
     for location in root.findall("configuration/constraints/rsc_location"):
-        if location.get("id", "").startswith(PREFIX):
+        if location.get("id", "").startswith(PREFIX) and location.get("rsc") not in untouched:
             guest, nodes = location.get("rsc", ""), tuple(each.get("value", "") for each in location.iter("expression"))
             if wanted.get(guest) == nodes:
                 del wanted[guest]

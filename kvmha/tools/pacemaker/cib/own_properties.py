@@ -17,6 +17,9 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker import cib
     from kvmha.tools.pacemaker.cib import Element
 
+AGENT_BLOCKS = ("kvmha-firmware", "kvmha-places")
+"""Agents find their properties there by an id that is the name."""
+
 
 def read(live: cib.Cib, block: str) -> Mapping[str, str]:
     """Return the names and values of a block; none if it is not there."""
@@ -42,6 +45,18 @@ def write(root: Element, block: str, values: Mapping[str, str]) -> None:
         # The name of a domain may have any letters.
         identifier = re.sub(r"[^\w.:-]", lambda letter: f"_{ord(letter[0]):x}", identifier, flags=re.ASCII)
         element.append(root.makeelement("nvpair", {"id": identifier, "name": name, "value": value}))
+
+
+def put_back(root: Element, lost: Mapping[str, Mapping[str, str]]) -> None:
+    """Write lost blocks again. What has been written since counts more."""
+    for block, values in lost.items():
+        element = editor.find_element(root, block)
+        newer = {pair.get("name", ""): pair.get("value", "") for pair in (() if element is None else element)}
+        # A block with a property of its own name is one record.
+        if block not in newer:
+            write(root, block, {**values, **newer})
+            for pair in editor.require_element(root, block) if block in AGENT_BLOCKS else ():
+                pair.set("id", pair.get("name", ""))
 
 
 def read_notes(live: cib.Cib, block: str, node: str) -> set[str]:

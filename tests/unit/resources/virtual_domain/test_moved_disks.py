@@ -10,6 +10,7 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
+from kvmha.storage import definition_copies, left_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.guest_definitions import PROPERTY, StoredDefinition
@@ -108,6 +109,25 @@ def started(host, libvirt, configuration, run, monkeypatch):
 
 def monitor(host, **params):
     return call(host, "monitor", {**GIVEN, **params}, interval=10.0)
+
+
+def test_a_disk_that_moves_while_only_copies_are_left_is_stored_again(host, started, configuration, run, mocker):
+    copied = definition_copies.CopiedDefinition(stored=configuration.kept, seen_in=(0, 1))
+    mocker.patch.object(definition_copies, "query", return_value=definition_copies.NodeCopy(guests={"web1": copied}))
+    configuration.write(None)
+    run(disk(OVERLAY), DATA)
+    assert monitor(host) == codes.SUCCESS
+    assert OVERLAY in configuration.kept.xml
+
+
+def test_without_a_copy_the_old_disk_is_marked_against_those_of_other_nodes(host, started, configuration, run, mocker):
+    mocker.patch.object(left_disks.attrd_updater, "write")
+    copied = configuration.kept
+    configuration.write(None)
+    run(disk(OVERLAY), DATA)
+    monitor(host)
+    host.remove(left_disks.PATH)
+    assert [mark.source for mark in left_disks.find_newer(host, copied)] == [BASE]
 
 
 @pytest.mark.parametrize("path", [OVERLAY, COPY], ids=["snapshot", "copy"])
