@@ -6,6 +6,7 @@ import difflib
 
 from kvmha.adopt import adopt_parameters, adopt_utilization
 from kvmha.errors import UserError
+from kvmha.ocf.tracing import TRACE_PARAMS
 from kvmha.policy import firmware_copies
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
@@ -189,7 +190,8 @@ def _translate(
         refusal = with_remedy("the cluster keeps its definition", remedy)
         return adopt_parameters.Translation(params=resource.params, refusals=(refusal,))
     shell_agent = adopt_parameters.SHELL_AGENTS[resource.agent]
-    names = parameter_names(shell_agent) or frozenset()
+    # The shell agents trace too, though their metadata does not say so.
+    names = (parameter_names(shell_agent) or frozenset()) | {param.name for param in TRACE_PARAMS}
     agent, original = originals.get(resource.id, ("", {}))
     if agent != shell_agent:
         return adopt_parameters.to_shell(resource.agent, resource.params, names, clone=clone)

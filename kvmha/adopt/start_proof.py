@@ -83,6 +83,7 @@ class StartProof:
         values = {
             **swap.new_params,
             **swap.around,
+            "trace_ra": "0",
             "CRM_meta_on_node": node,
             "CRM_meta_timeout": str(AGENT_TIMEOUT_S * 1000),
             "CRM_meta_kvmha_awaited": "\n".join(self._places.list_awaited(swap.resource, node)),

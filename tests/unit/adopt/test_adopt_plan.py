@@ -111,7 +111,7 @@ def plan_way_back(name, original, since):
     [
         ("web1", GUEST, {}, {}),
         ("web1", GUEST, {"config": "/new.xml", "hypervisor": "qemu:///system"}, {}),
-        ("web1", GUEST, {"migration_transport": None}, {}),
+        ("web1", GUEST, {"migration_transport": None, "trace_ra": "1"}, {}),
         ("web1", {**GUEST, "autoset_utilization_host_memory": "true", "migrateport": "49200"}, {}, {}),
         ("vip", ADDRESS, {"ip": "192.0.2.10"}, {}),
         ("vip", ADDRESS, {"cidr_netmask": "25"}, {}),
