@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from xml.etree.ElementTree import ParseError
+
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
 from kvmha.remedy import advise
@@ -13,7 +15,8 @@ def make_points(cib: str) -> list[ProtectionPoint]:
     """Return that line, if any have. The rule start-files names the nodes that have no current copy."""
     try:
         missing = definition_copies.parse_configuration(cib).missing
-    except DefinitionsError:
+    except (DefinitionsError, ParseError, ValueError):
+        # A saved CIB may be edited by hand.
         return []
     if not missing:
         return []
