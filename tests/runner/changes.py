@@ -66,7 +66,7 @@ TESTS = {
     "kvmha/whatif/": "lab/whatif lab/scheduler/*",
     "agents/": "lab/acceptance",
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover lab/rendered_scripts",
-    "cockpit/": "lab/cockpit* contract/page_programs",
+    "cockpit/": "lab/cockpit* contract/page_programs unit/cockpit_remedies",
     "handlers/": "lab/drbd/faults",
     "kvmha/tools/network/": "contract/vlan_bridges contract/guest_ports zoo/* lab/contract_in_node lab/debian_13",
     "packaging/": "contract/packages lab/upgrade lab/release_upgrade lab/site_upgrade",

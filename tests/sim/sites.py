@@ -167,10 +167,10 @@ def _note_request(link, question, fields, format_request=Link._format):
     return text
 
 
-def _note_answer(link, reply, accept=Link._accept):
+def _note_answer(link, reply, sender, accept=Link._accept):
     if reply.taken:
         current.process.world.part(Messages).answers[reply.taken] = None
-    return accept(link, reply)
+    return accept(link, reply, sender)
 
 
 replace(Link, "_format", _note_request)
