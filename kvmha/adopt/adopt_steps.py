@@ -292,7 +292,7 @@ class Adoption:
             lost = self._accept_lost_nodes()
             self._require_no_change()
         except (AdoptError, CommandError) as second:
-            state = f"{', '.join(self._names)} stay in maintenance and go on running"
+            state = f"{', '.join(self._names)} stay in maintenance"
             todo = "remove the cause, then run the same command again"
             raise AdoptError(f"{error}; the old agents could not be restored: {second}; {state} ({todo})") from None
         self._end_maintenance()

@@ -20,6 +20,7 @@ from tests.sim.forks import call_in_fork
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.programs import NotPlayed
 from tests.sim.tools.firewall import Firewall
+from tests.sim.tools.images import NFS_LEASE_S
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.violation import Violation
 
@@ -40,6 +41,10 @@ HARMLESS = (("guest", "start"), ("guest", "resume"))
 
 FAILURES = "status//lrm_rsc_op[@op-status!=-1][@rc-code!=0][@rc-code!=8][@rc-code!=7 or @interval!=0]"
 """The results in a CIB that are neither well, nor promoted, nor a probe's "not running"."""
+
+HELD_BY_ADOPTION = "/cib[@have-quorum='1']//meta_attributes/nvpair[@name='kvmha-adopt']"
+
+SHELL_GUEST = "//primitive[@provider='heartbeat'][@type='VirtualDomain']"
 
 DECISIONS = frozenset(("--lost", "cluster.yaml"))
 """The words of the remedies whose conditions the end of all faults does not fulfil."""
@@ -166,9 +171,16 @@ def type_remedy(world, remedy, printed_on):
     has_firewall = any(each.part(Firewall).rejects_migrations for each in world.nodes.values())
     if done.rc == 1 and has_firewall and remedy.words[:2] == ("kvmha", "drain"):
         raise HiddenFaultError
+    if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
+        # Quorum is back, and the guest rightly waits for the rest of its adoption.
+        return done
     if done.rc == REFUSED or (done.rc and not _only_shows(remedy)):
         raise Violation(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
     return done
+
+
+def _has_element(world, path):
+    return any(partition.cib.root.xpath(path) for partition in invariants.find_partitions(world))
 
 
 def _only_shows(remedy):
@@ -230,6 +242,9 @@ class Operator:
         if self.is_whole:
             self.world.settle()
         else:
+            if _has_element(self.world, SHELL_GUEST):
+                # The shell agent's start does not wait for the locks of a dead node.
+                self.world.sleep(NFS_LEASE_S)
             self.world.wait_until(self.world.is_at_rest, REST_S)
 
     def _read_points(self, node):
