@@ -25,7 +25,7 @@ PASSWORD_FILE = "/etc/kvmha/backup.key"
 NEVER = "never"
 """In the place of a guest's interval: it is not backed up."""
 
-DAY_S = 86_400
+DAY_S = units.DAY_S
 FIRST_SUNDAY_S = 3 * DAY_S
 """1970-01-04, from which intervals are counted: weekly backups are made on Sundays."""
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
+from kvmha.policy.units import CLOCK_AHEAD_S
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
 

@@ -6,11 +6,11 @@ Invariant: None is "not known", and decisions take it for the worse case; what t
 
 from __future__ import annotations
 
-import re
-
 from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 from kvmha.policy.own_constraints import OwnConstraint
+from kvmha.policy.scores import INFINITY as INFINITY
+from kvmha.policy.scores import parse_score as parse_score
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -22,9 +22,6 @@ if TYPE_CHECKING:
     from kvmha.policy.guest_needs import GuestNeeds
     from kvmha.policy.quorum import QuorumSettings
     from kvmha.policy.timing import Totem
-
-INFINITY = 1_000_000
-"""Pacemaker's largest score; its negative is a ban (crm/common/scores.h)."""
 
 UNCOUNTED = 1_000_000_000
 """What a node offers of a utilization attribute that somebody writes into resources and nobody counts: enough for all.
@@ -334,17 +331,3 @@ def add_scores(*scores: int) -> int:
     if any(score <= -INFINITY for score in scores):
         return -INFINITY
     return min(sum(scores), INFINITY)
-
-
-_SCORE = re.compile(r"\s*([+-]?\d{1,18})", re.ASCII)
-
-
-def parse_score(text: str) -> int | None:
-    """Read a score of the configuration; None for what is none, which counts 0 for Pacemaker. Empty is 0.
-
-    Pacemaker's char2score takes INFINITY in capitals only, and of 100x the number.
-    """
-    if text in ("INFINITY", "+INFINITY", "-INFINITY"):
-        return -INFINITY if text[0] == "-" else INFINITY
-    match = _SCORE.match(text or "0")
-    return max(-INFINITY, min(INFINITY, int(match[1]))) if match else None

@@ -5,8 +5,8 @@ Invariant: only a file proves that nothing has written to it. A device can only 
 
 from __future__ import annotations
 
-from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.disk_pieces import GOLDEN, count_pieces
+from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 
 TYPE_CHECKING = False

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 
 from kvmha.policy.formats import format_count
+from kvmha.policy.units import CLOCK_AHEAD_S as CLOCK_AHEAD_S
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 
@@ -29,8 +30,6 @@ DAY_S = 86_400.0
 FRESH_S = 2 * DAY_S
 """How long a trial counts: the timer tries every day, and may be late once."""
 
-CLOCK_AHEAD_S = 60.0
-"""How far the clock of another node may be ahead of ours; what is further in the future proves nothing."""
 
 TIMES_KEPT = 9
 """How many times of answers are kept for each path, those of earlier days among them."""

@@ -9,6 +9,8 @@ from kvmha.policy.guest_claims import Claim
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.host_facts import HostFacts
 from kvmha.policy.processors import Cpu, NodeProcessor
+from kvmha.policy.system_facts import LinkAddress as LinkAddress
+from kvmha.policy.system_facts import SystemdUnit as SystemdUnit
 from kvmha.record import Record, plain
 
 TYPE_CHECKING = False
@@ -19,28 +21,6 @@ if TYPE_CHECKING:
 
 REFUSED = "is refused: "
 """In the reason why something is not known: the program whose configuration it is cannot read it. Its words follow."""
-
-
-class SystemdUnit(Record):
-    """A unit of systemd; one that is not installed has no fields that say yes."""
-
-    name: str
-    is_installed: bool = False
-    is_active: bool = False
-    is_enabled: bool = False
-    after: tuple[str, ...] = ()
-    start_timeout_s: float | None = None
-    """None for no limit."""
-    stop_timeout_s: float | None = None
-
-
-class LinkAddress(Record):
-    """An address of the node that corosync.conf names, and the interface that has it."""
-
-    address: str
-    interface: str
-    mtu: int
-    prefix: int
 
 
 class Watchdog(Record):

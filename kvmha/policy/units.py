@@ -7,6 +7,11 @@ import re
 KIB, MIB, GIB, TIB = 1 << 10, 1 << 20, 1 << 30, 1 << 40
 """In bytes."""
 
+DAY_S = 86_400
+
+CLOCK_AHEAD_S = 60.0
+"""How far the clock of another node may be ahead of ours; what is further in the future proves nothing."""
+
 DURATION = re.compile(r"([0-9]{1,9}) ?(?:(s|sec|seconds?)|(m|min|minutes?)|(h|hours?)|(d|days?)|(w|weeks?))", re.ASCII)
 UNITS_S = (1, 60, 3600, 86_400, 7 * 86_400)
 

@@ -8,7 +8,7 @@ from kvmha.record import Record
 from kvmha.storage.disks import MAX_IMAGES
 from kvmha.tools.domain.disks import Image
 from kvmha.tools.qemu import qemu_img
-from kvmha.tools.vmware import vmdk
+from kvmha.tools.vmware import vmdk_header
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ def _read_header(host: Host, image: Image) -> tuple[tuple[Image, ...], Image | N
     except (OSError, ValueError):
         return (), None
     if image.image_format == "vmdk":
-        (names, backing), backing_format = vmdk.list_files(head), "vmdk"
+        (names, backing), backing_format = vmdk_header.list_files(head), "vmdk"
     else:
         names = [qemu_img.parse_extension(head, qemu_img.DATA_FILE)] if image.image_format == "qcow2" else []
         backing = qemu_img.parse_header(head) or qemu_img.parse_qed_header(head)

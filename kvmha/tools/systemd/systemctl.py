@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from kvmha.policy.node_facts import SystemdUnit
+from kvmha.policy.system_facts import SystemdUnit
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
 PROPERTIES = ("Id", "LoadState", "ActiveState", "UnitFileState", "After", "TimeoutStartUSec", "TimeoutStopUSec")
+
+NO_SUCH_UNIT = 5
+"""The exit code of a start (EXIT_NOTINSTALLED)."""
 
 # systemd.time(7), as `systemctl show` writes spans.
 _SECONDS = {

@@ -9,9 +9,9 @@ import re
 
 from kvmha.policy.foreign_machine import SourceError, decode_text
 from kvmha.record import Record
+from kvmha.tools.vmware.vmdk_header import MAGIC as MAGIC
+from kvmha.tools.vmware.vmdk_header import SECTOR
 from kvmha.tools.vmware.vmx import ENCODING
-
-SECTOR, MAGIC = 512, b"KDMV"
 
 FLAT, SPARSE, ZERO = "FLAT", "SPARSE", "ZERO"
 
@@ -69,18 +69,6 @@ def parse_descriptor(content: bytes) -> tuple[Extent, ...]:
     if not sum(extent.size for extent in extents):
         raise SourceError("is not a VMDK (expected a descriptor with extents, or a sparse disk)")
     return tuple(extents)
-
-
-def list_files(head: bytes) -> tuple[list[str], str]:
-    """Return the extents and the parent that QEMU opens with a VMDK, from its first MiB; nothing is refused."""
-    is_sparse = head[:4] == MAGIC
-    start = int.from_bytes(head[28:36], "little") * SECTOR if is_sparse else 0
-    text = head[start:].partition(b"\0")[0].decode("utf-8", "surrogateescape")
-    parent = re.search(r'parentFileNameHint\s*=\s*"([^"]+)"', text)
-    # A sparse file with a capacity is its own extent, whatever name it had.
-    is_whole = is_sparse and any(head[12:20])
-    extents = [] if is_whole else re.findall(r'^\s*RW\s+[0-9]+\s+[A-Z]+\s+"([^"]+)"', text, re.M)
-    return extents, parent[1] if parent else ""
 
 
 def format_descriptor(name: str, size: int) -> str:

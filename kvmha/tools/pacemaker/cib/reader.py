@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.guest_state import WAIT_META
+from kvmha.policy.scores import parse_score
 from kvmha.tools.pacemaker.cib import history_marks
 from kvmha.tools.pacemaker.cib.editor import find_configuration, read_attributes
 from kvmha.tools.pacemaker.cib.fence_delay import BLOCK_SUFFIX
