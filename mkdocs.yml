@@ -45,6 +45,7 @@ nav:
       - Getting started: getting-started.md
       - Concepts: concepts.md
       - Coming from the shell agents: adopt.md
+      - The agents alone: agents-alone.md
       - Coming from Proxmox or VMware: import.md
   - When something fails:
       - Troubleshooting: troubleshooting.md

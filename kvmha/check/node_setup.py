@@ -95,7 +95,7 @@ def _check_shutdown_order(facts: Facts) -> Iterator[RuleResult]:
                     chain=f"pacemaker.service is not After={name}",
                     by_hand=(
                         advise_step(
-                            "apt install --reinstall kvmha",
+                            "apt install --reinstall kvmha-agents",
                             "brings the drop-in for pacemaker.service that sets the order",
                             node=node.node if node else "",
                         ),

@@ -23,7 +23,20 @@ def find_package(path: str | None) -> str:
     return max(built, key=os.path.getmtime)
 
 
+def with_agents(path: str) -> list[str]:
+    """Return the files to install for a package: kvmha-agents from the same folder too, if that is there.
+
+    Releases up to 0.3.0 are one file, and kvmha-agents itself needs no other.
+    """
+    folder, name = os.path.split(path)
+    agents = os.path.join(folder, f"kvmha-agents{name.removeprefix('kvmha')}")
+    return [agents, path] if os.path.isfile(agents) else [path]
+
+
 def package_hash(path: str) -> str:
-    """Return what tells one package from another."""
-    with open(path, "rb") as file:
-        return hashlib.sha256(file.read()).hexdigest()
+    """Return what tells one package, with its agents, from another."""
+    digest = hashlib.sha256()
+    for package in with_agents(path):
+        with open(package, "rb") as file:
+            digest.update(file.read())
+    return digest.hexdigest()

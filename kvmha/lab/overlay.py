@@ -12,6 +12,7 @@ from kvmha.host import CommandFailed
 from kvmha.lab import container, nfs, uml, vagrant
 from kvmha.lab.guest import CONFIG_FOLDER, FOLDER, domain_xml
 from kvmha.lab.image import isolated_argv
+from kvmha.lab.kvmha_package import with_agents
 from kvmha.lab.plan import LINKS, UML, LabError
 
 TYPE_CHECKING = False
@@ -28,9 +29,12 @@ INSTALL = """\
 set -e
 mount -t overlay overlay -o "lowerdir=$1,upperdir=$2/upper,workdir=$2/work" "$2/root"
 mount -t proc proc "$2/root/proc"
-cp "$3" "$2/root/tmp/kvmha.deb"
-chroot "$2/root" dpkg --force-unsafe-io --install /tmp/kvmha.deb
-rm "$2/root/tmp/kvmha.deb"
+root=$2/root
+shift 2
+mkdir "$root/tmp/packages"
+cp "$@" "$root/tmp/packages"
+chroot "$root" sh -c 'dpkg --force-unsafe-io --install /tmp/packages/*'
+rm -r "$root/tmp/packages"
 """
 
 
@@ -85,7 +89,7 @@ def install_package(host: Host, image: Image, folder: str, package: str) -> None
     """Install a package over an image: what it writes goes to ``upper`` of a folder. Raises LabError."""
     for name in ("upper", "work", "root"):
         os.makedirs(f"{folder}/{name}", exist_ok=True)
-    argv = isolated_argv("sh", "-c", INSTALL, "kvmha-lab", image.root, folder, package)
+    argv = isolated_argv("sh", "-c", INSTALL, "kvmha-lab", image.root, folder, *with_agents(package))
     try:
         host.run(*argv, timeout=INSTALL_TIMEOUT_S)
     except CommandFailed as error:

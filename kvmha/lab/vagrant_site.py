@@ -90,7 +90,9 @@ def add_package(host: Host, built: image.Image, folder: str, deb: str) -> None:
 
     py3compile(1) leaves byte code alone that fits its source, and the package always unpacks with the same times.
     """
-    shutil.copyfile(deb, f"{folder}/{FILES}/kvmha.deb")
+    for package in kvmha_package.with_agents(deb):
+        name = "kvmha.deb" if package == deb else "kvmha-agents.deb"
+        shutil.copyfile(package, f"{folder}/{FILES}/{name}")
     overlay.install_package(host, built, f"{folder}/compiled", deb)
     upper = f"{folder}/compiled/upper"
     for path, names, _ in os.walk(f"{upper}{LIBRARY}"):

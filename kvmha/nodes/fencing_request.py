@@ -13,7 +13,7 @@ import functools
 import posix
 
 from kvmha import system_log
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.tools.pacemaker import lost_nodes
 
 TYPE_CHECKING = False
@@ -126,7 +126,9 @@ def _start_service(host: Host) -> None:
     try:
         systemctl.queue_start(host, "kvmha-after-fencing.service", timeout=ANSWER_S)
     except CommandError as error:
-        _log(f"cannot start kvmha-after-fencing.service: {error}")
+        # The package kvmha-agents has no units.
+        if not isinstance(error, CommandFailed) or error.done.rc != systemctl.NO_SUCH_UNIT:
+            _log(f"cannot start kvmha-after-fencing.service: {error}")
 
 
 @contextlib.contextmanager

@@ -36,6 +36,7 @@ Requires: iproute procps-ng python3 python3-jinja2 python3-libvirt python3-lxml 
 Recommends: chrony dnsmasq fence-agents-ipmilan fuse3 libvirt-daemon-kvm nbdkit pcs qemu-img restic
 Recommends: device-mapper-persistent-data python3-libnbd python3-prometheus_client python3-pyfuse3
 %endif
+Requires: kvmha-agents = %{version}-%{release}
 Requires(pre): /usr/sbin/useradd
 Recommends: lvm2 nftables openssh-server openssl pacemaker virt-install xorriso
 Suggests: bash-completion fio nut-client
@@ -43,13 +44,27 @@ Suggests: bash-completion fio nut-client
 Obsoletes: kvmha < 0.2.0
 
 %description
-Resource agents for Pacemaker clusters of two or three hosts that run KVM
-guests: ocf:kvmha:VirtualDomain for the guests and ocf:kvmha:FloatingIP for
-addresses that move with them. An agent reports a stop only on proof that
-nothing runs any more, and a monitor starts no more than one process.
+The command kvmha sets a Pacemaker cluster of two or three hosts up from one
+description, and moves, backs up and watches its KVM guests. The resource
+agents are in the package kvmha-agents.
 
-The command kvmha sets a cluster up from one description, and moves, backs up
-and watches its guests.
+%package agents
+Summary: Pacemaker's resource agents for KVM guests, addresses and DRBD
+AutoReqProv: no
+%if 0%{?suse_version}
+Requires: iproute2 procps python311 python311-lxml
+Recommends: qemu-tools
+%else
+Requires: python(abi) = 3.9
+Requires: iproute procps-ng python3 python3-libvirt python3-lxml
+Recommends: qemu-img
+%endif
+Conflicts: kvmha < %{version}-%{release}
+
+%description agents
+ocf:kvmha:VirtualDomain runs a guest, ocf:kvmha:FloatingIP an address, and
+ocf:kvmha:DRBD a replicated disk. An agent reports a stop only on proof that
+nothing runs any more. This package has no timer and no service.
 
 %package lab
 Summary: Throw-away clusters to try kvmha on
@@ -107,14 +122,20 @@ done
 grep -rlE '^(#!|exec )/usr/bin/python3 |^#!/usr/bin/python3$' %{buildroot}/usr/bin %{buildroot}/usr/lib %{buildroot}/usr/share/kvmha/agents |
     xargs sed -i -E 's,^(#!|exec )/usr/bin/python3( |$),\1/usr/bin/%{python}\2,'
 %endif
+"$PYTHON" packaging/agents_package.py %{library} > agents.paths
+sed 's/^/%%exclude /' agents.paths > kvmha.files
+sed -n 's,^\(.*\)/__init__\.py$,%%dir \1,p' agents.paths | cat - agents.paths > agents.files
 
 %pre
 getent passwd kvmha-exporter > /dev/null ||
     useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin kvmha-exporter
+
+%pre agents
 # A monitor that fails restarts its guest, and one that starts while files are replaced finds half of them. So agents run
-# from a copy of the version that goes, until the new one is there whole (posttrans).
+# from a copy of the version that goes, until the new one is there whole (posttrans). Up to 0.3.0 the package kvmha had
+# the agents, so a first installation may replace them too.
 before=/var/lib/kvmha/before-upgrade
-if [ "$1" -gt 1 ] && [ -L %{agents}/VirtualDomain ]; then
+if [ -L %{agents}/VirtualDomain ] && [ -d /usr/lib/ocf/lib/kvmha/kvmha ]; then
     rm -rf "$before"
     mkdir -p "$before/resource.d/kvmha" "$before/lib/kvmha"
     cp -aL %{agents}/* "$before/resource.d/kvmha/"
@@ -142,31 +163,37 @@ PROGRAM
     done
 fi
 
-%posttrans
+%posttrans agents
 find %{library}/kvmha -name __pycache__ -prune -exec rm -rf {} +
 %{python} -I -m compileall -q %{library}/kvmha > /dev/null || :
 for agent in /usr/share/kvmha/agents/*; do
     ln -sf "$agent" "%{agents}/${agent##*/}.kvmha-now"
     mv -T "%{agents}/${agent##*/}.kvmha-now" "%{agents}/${agent##*/}"
 done
+if [ -d /run/systemd/system ]; then
+    systemctl daemon-reload || :
+    for unit in libvirtd.service virtqemud.service; do
+        ! systemctl --quiet is-active "$unit" || systemctl reload "$unit" || :
+    done
+    for unit in pacemaker.service pacemaker_remote.service; do
+        ! systemctl --quiet is-active "$unit" || systemctl start virt-guest-shutdown.target || :
+    done
+fi
+
+%posttrans
+%{python} -I -m compileall -q %{library}/kvmha > /dev/null || :
 # As after an installation of the Debian package: what targets want runs from now on.
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
     for unit in %{units}/timers.target.wants/kvmha-* %{units}/paths.target.wants/kvmha-*; do
         systemctl start "${unit##*/}" || :
     done
-    for unit in libvirtd.service virtqemud.service; do
-        ! systemctl --quiet is-active "$unit" || systemctl reload "$unit" || :
-    done
     systemctl try-restart kvmha-exporter.service kvmha-double-run.service || :
-    for unit in pacemaker.service pacemaker_remote.service; do
-        ! systemctl --quiet is-active "$unit" || systemctl start virt-guest-shutdown.target || :
-    done
 fi
 
 %preun
 if [ "$1" = 0 ]; then
-    # Without its agent a guest can be neither monitored nor stopped, and the cluster fences the node.
+    # The cluster may rely on the timers and alerts, and kvmha-agents would refuse only when kvmha adopt --back is gone.
     if systemctl --quiet is-active pacemaker.service 2> /dev/null &&
         timeout 20 cibadmin --query --xpath "//primitive[@provider='kvmha']" > /dev/null 2>&1; then
         echo "kvmha: not removed: the cluster runs here and has resources with kvmha's agents (run kvmha adopt --all --back," \
@@ -178,6 +205,20 @@ if [ "$1" = 0 ]; then
 fi
 
 %postun
+[ ! -d /run/systemd/system ] || systemctl daemon-reload || :
+
+%preun agents
+if [ "$1" = 0 ]; then
+    # Without its agent a guest can be neither monitored nor stopped, and the cluster fences the node.
+    if systemctl --quiet is-active pacemaker.service 2> /dev/null &&
+        timeout 20 cibadmin --query --xpath "//primitive[@provider='kvmha']" > /dev/null 2>&1; then
+        echo "kvmha: not removed: the cluster runs here and has resources with kvmha's agents (run pcs cluster stop on this node)" >&2
+        exit 1
+    fi
+    find %{library}/kvmha -name __pycache__ -prune -exec rm -rf {} +
+fi
+
+%postun agents
 [ ! -d /run/systemd/system ] || systemctl daemon-reload || :
 
 %preun lab
@@ -204,21 +245,28 @@ getent group kvmha-watchers > /dev/null || groupadd --system kvmha-watchers
 %{library}/kvmha/lab
 /usr/share/kvmha/vagrant
 
-%files
-%exclude %{library}/kvmha/lab
-%exclude /usr/share/kvmha/vagrant
+%files agents -f agents.files
 %license LICENSE
-/etc/kvmha
-/etc/libvirt/hooks/qemu.d/kvmha
-/usr/bin/kvmha
-/usr/lib/kvmha
+%dir /etc/kvmha
+%dir /usr/lib/kvmha
 /usr/lib/ocf/lib/kvmha
 %dir %{agents}
 %ghost %{agents}/*
+%dir /usr/share/kvmha
+/usr/share/kvmha/agents
+/usr/share/man/man7/*
+
+%files -f kvmha.files
+%exclude %{library}/kvmha/lab
+%exclude /usr/share/kvmha/agents
+%exclude /usr/share/kvmha/vagrant
+%license LICENSE
+/usr/bin/kvmha
+/usr/lib/kvmha
 %{library}/kvmha
 %{library}/kvmha-*
 %{units}/*
 /usr/share/bash-completion/completions/kvmha
 /usr/share/doc/kvmha
 /usr/share/kvmha
-/usr/share/man/man*/*
+/usr/share/man/man[58]/*

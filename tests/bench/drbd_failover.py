@@ -22,7 +22,7 @@ from tests.conftest import CHECKOUT
 from tests.lab.drbd import earlier_pair
 from tests.lab.drbd.pool_pair import kvmha
 from tests.lab.drbd.recorder import RECORDER, fail_over
-from tests.lab.earlier_release import build_release
+from tests.lab.earlier_release import build_release, install
 from tests.lab.story_lab import StoryLab
 
 
@@ -40,7 +40,7 @@ def _run(args: argparse.Namespace, host: Host) -> int:
             pair = earlier_pair.set_up(lab, build_release(CHECKOUT, earlier_pair.EARLIER, Path(folder)))
         results["DRBDPrimary"] = [measure_cut(pair) for _ in range(args.runs)]
         for node in pair.nodes:
-            earlier_pair.install(pair, node, kvmha_package.find_package(None))
+            install(pair, node, kvmha_package.find_package(None))
         kvmha(pair, pair.nodes[0], "drbd", "convert")
         results["held by the guest"] = [measure_cut(pair) for _ in range(args.runs)]
     finally:

@@ -51,7 +51,7 @@ FENCING = " ".join(f"{name}={value}" for name, value in bmc.FENCING_OPTIONS.item
 WAIT_OFF = "until virsh domstate web1 | grep -q 'shut off'; do sleep 2; done"
 
 WITH_KVMHA = (
-    f"for n in {NODES}; do scp kvmha.deb $n:/tmp/ && ssh $n apt-get install -y /tmp/kvmha.deb; done",
+    f"for n in {NODES}; do scp kvmha*.deb $n:/tmp/ && ssh $n apt-get install -y '/tmp/kvmha*.deb'; done",
     "kvmha cluster render cluster.yaml --out files",
     f"for n in {NODES}; do scp -qr files $n:/tmp/ && ssh $n 'cd /tmp/files && sh node.sh && sh libvirt/setup.sh'; done",
     f"HACLUSTER_PASSWORD={HACLUSTER_PASSWORD} kvmha cluster apply cluster.yaml",
@@ -160,7 +160,7 @@ def _bare_lab(args: argparse.Namespace, host: Host, image: str) -> Iterator[Lab]
             lab.write_file("n1", f"/root/{name}", text)
         home = f"/proc/{lab.leader('n1')}/root/root"
         host.run("cp", image, f"{home}/{IMAGE}", timeout=300.0)
-        host.run("cp", kvmha_package.find_package(None), f"{home}/kvmha.deb", timeout=10.0)
+        host.run("cp", *kvmha_package.with_agents(kvmha_package.find_package(None)), f"{home}/", timeout=10.0)
         yield lab
     except BaseException:
         lab.collect_logs("build/bench")

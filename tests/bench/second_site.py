@@ -11,7 +11,6 @@ import argparse
 import contextlib
 import json
 import re
-import shutil
 import statistics
 import sys
 import tempfile
@@ -24,9 +23,8 @@ from kvmha.lab import guest as lab_guest
 from tests.backups import linux_guests
 from tests.bench import bench_runner
 from tests.conftest import CHECKOUT
-from tests.lab import small_guests
+from tests.lab import earlier_release, small_guests
 from tests.lab.cluster_site import SHARED, ClusterSites, two_clusters
-from tests.lab.earlier_release import build_release
 from tests.lab.fresh_cluster import newest
 
 EARLIER, THIS = "29fb8672", "this tree"
@@ -59,7 +57,10 @@ def _run(args: argparse.Namespace, _host: Host) -> int:
         folder, packages = Path(name), {THIS: Path(newest(CHECKOUT))}
         if not args.loss:
             (folder / "earlier").mkdir()
-            packages = {args.beside: build_release(CHECKOUT, args.beside, folder / "earlier"), **packages}
+            packages = {
+                args.beside: earlier_release.build_release(CHECKOUT, args.beside, folder / "earlier"),
+                **packages,
+            }
         with two_clusters(folder, str(next(iter(packages.values())))) as sites:
             results = _measure_loss(sites) if args.loss else _measure_outages(sites, packages, args)
     print(json.dumps(results, indent=2))
@@ -91,8 +92,9 @@ def install(sites: ClusterSites, package: Path) -> None:
     """Install a package on all nodes of both sites."""
 
     def install_at(site: str) -> None:
-        shutil.copy(package, sites.folders[site] / "kvmha.deb")
-        _run_on_nodes(sites, site, "dpkg", "--install", f"{SHARED}/kvmha.deb")
+        cluster = sites.clusters[site]
+        for node in cluster.lab.plan.nodes:
+            earlier_release.install(cluster, node.name, package)
 
     with ThreadPoolExecutor() as threads:
         list(threads.map(install_at, sites.clusters))

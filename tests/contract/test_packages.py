@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 import kvmha
-from tests.contract.test_apt import INSTALLED, System
 
 pytestmark = pytest.mark.slow
 
@@ -22,14 +21,14 @@ TIMEOUT_S = 600.0
 
 ONLY_DEBIAN = {
     r"/etc/apparmor\.d/.*": "a rule that the profiles of Debian 13 lack",
-    r"/usr/share/doc/kvmha/(changelog\.gz|copyright)": "Debian's policy asks for them",
-    r"/usr/share/lintian/overrides/kvmha": "what Debian's checker is to pass, and why",
+    r"/usr/share/doc/kvmha(-agents)?/(changelog\.gz|copyright)": "Debian's policy asks for them",
+    r"/usr/share/lintian/overrides/kvmha(-agents)?": "what Debian's checker is to pass, and why",
     r"/usr/lib/ocf/resource\.d/kvmha/\w+": "links in the RPM, which an upgrade changes last; dpkg diverts them instead",
     r"LIBRARY/kvmha-[\d.]+\.dist-info/.*": "what pip's tools write about a package",
 }
 
 ONLY_RPM = {
-    r"/usr/share/licenses/kvmha-[\d.]+/LICENSE": "where RPM packages have their license",
+    r"/usr/share/licenses/kvmha(-agents)?-[\d.]+/LICENSE": "where RPM packages have their license",
     r"/usr/share/kvmha/agents/\w+": "what the links of the agents lead to",
     r"LIBRARY/kvmha-[\d.]+\.egg-info/.*": "what setuptools writes about a package, which is all that RHEL 9 has",
 }
@@ -111,31 +110,28 @@ def test_the_rpm_has_what_the_debian_package_has(checkout, tmp_path):
     assert "/usr/share/cockpit/kvmha/main.js" in page
     assert "LIBRARY/kvmha/cli/main.py" in rhel
     hook = hashlib.sha256((checkout / "packaging/libvirt-hook/kvmha").read_bytes()).hexdigest()
-    assert debian["/etc/libvirt/hooks/qemu.d/kvmha"] == (True, hook)
+    agents = debian_files(checkout / f"dist/kvmha-agents_{version}_all.deb", tmp_path)
+    assert agents["/etc/libvirt/hooks/qemu.d/kvmha"] == (True, hook)
+    assert "/usr/share/man/man7/ocf_kvmha_VirtualDomain.7.gz" in agents
+    assert [path for path in agents if path in debian or path.endswith((".service", ".timer", ".path"))] == []
+    assert list_differing(debian, rhel) == set(OTHER_CONTENT)
+    assert list_differing(agents, rpm_files(checkout / f"dist/kvmha-agents-{version}-1.el9.noarch.rpm")) == set()
+
+
+def list_differing(debian, rhel):
+    """Assert that two packages have the same paths, and return those whose content differs."""
     assert unexplained(set(debian) - set(rhel), ONLY_DEBIAN) == []
     assert unexplained(set(rhel) - set(debian), ONLY_RPM) == []
     both = set(rhel) & set(debian)
-    assert {path for path in both if rhel[path] != debian[path]} == set(OTHER_CONTENT)
+    return {path for path in both if rhel[path] != debian[path]}
 
 
 def test_lintian_has_no_error_and_no_warning(checkout):
     if not shutil.which("lintian"):
         pytest.skip("needs lintian")
     run("./dev", "deb", cwd=checkout)
-    packages = [f"dist/{name}_{kvmha.__version__}_all.deb" for name in ("kvmha", "kvmha-lab", "cockpit-kvmha")]
+    packages = sorted(checkout.glob(f"dist/*_{kvmha.__version__}_all.deb"))
     assert run("lintian", "--no-cfg", "--fail-on", "error,warning", *packages, cwd=checkout) == ""
-
-
-def test_an_upgrade_by_apt_keeps_the_lab(checkout, tmp_path):
-    run("./dev", "deb", cwd=checkout)
-    offered = {}
-    for name in ("kvmha", "kvmha-lab"):
-        fields = run(
-            "dpkg-deb", "--field", checkout / f"dist/{name}_{kvmha.__version__}_all.deb", "Recommends", "Breaks"
-        )
-        offered[name] = fields.rstrip("\n") + "\n"
-    installed = [("kvmha", "0.1.0", INSTALLED + offered["kvmha"].replace(" kvmha-lab,", ""))]
-    assert System(tmp_path, installed, offered).plan() == (["kvmha", "kvmha-lab"], [])
 
 
 def test_both_rpms_replace_the_one_that_had_the_lab(checkout):

@@ -11,6 +11,7 @@ import pytest
 
 from kvmha.host import Host
 from kvmha.lab import cluster_setup, root_ssh
+from kvmha.lab.kvmha_package import with_agents
 from kvmha.lab.plan import HACLUSTER_PASSWORD, make_plan
 from tests.lab import package_archive, typed_page
 from tests.lab.conftest import LAB, Cluster
@@ -59,7 +60,8 @@ def controller(request, tmp_path_factory):
     request.session.stash[LAB] = lab
     try:
         lab.up(lambda _phase, _text: None, bare=True)
-        with package_archive.as_installed(lab, folder / "archive", newest(request.config.rootpath), "python3-apt"):
+        packages = with_agents(newest(request.config.rootpath))
+        with package_archive.as_installed(lab, folder / "archive", *packages, "python3-apt"):
             prepare(lab, folder, request.config.rootpath)
             yield Controller(lab, folder)
     finally:
@@ -88,7 +90,8 @@ def prepare(lab, folder, checkout):
     text = cluster_setup.describe_cluster(lab.plan)
     (folder / "cluster.yaml").write_text(text.replace("password: kvmha", 'password: "{{ ipmi_password }}"'))
     shutil.copytree(checkout / "packaging/ansible/kvmha", folder / "roles/kvmha")
-    shutil.copy(newest(checkout), folder)
+    for package in with_agents(newest(checkout)):
+        shutil.copy(package, folder)
     kvmha = f"PYTHONPATH={checkout} {checkout}/.venv/bin/python -m kvmha"
     host.run(
         "sh", "-c", f"cd {folder} && {kvmha} cluster render cluster.yaml --out files && "

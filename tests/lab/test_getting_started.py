@@ -13,6 +13,7 @@ import re
 import pytest
 
 from kvmha.host import Host
+from kvmha.lab.kvmha_package import with_agents
 from kvmha.lab.plan import make_plan
 from tests.lab import new_hosts, package_archive, typed_page
 from tests.lab.fresh_cluster import newest
@@ -68,11 +69,11 @@ def bare(request, tmp_path_factory):
             san = f"{lab.plan.folder}/san.raw"
             host.run("truncate", "--size=64M", san, timeout=10)
             device = host.run("losetup", "--find", "--show", san, timeout=10).out.strip()
-            package = newest(request.config.rootpath)
+            packages = with_agents(newest(request.config.rootpath))
             for node in lab.plan.nodes:
                 lab.run(node.name, "mknod", DISK, "b", "7", device.removeprefix("/dev/loop"), timeout=10)
-                host.run("cp", package, f"/proc/{lab.leader(node.name)}/root/root/", timeout=10)
-            with package_archive.as_installed(lab, tmp_path_factory.mktemp("archive"), package):
+                host.run("cp", *packages, f"/proc/{lab.leader(node.name)}/root/root/", timeout=10)
+            with package_archive.as_installed(lab, tmp_path_factory.mktemp("archive"), *packages):
                 yield lab
     finally:
         if device:

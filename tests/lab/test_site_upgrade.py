@@ -10,11 +10,10 @@ import kvmha
 from tests.lab import small_guests
 from tests.lab.cluster_site import SHARED, YAML, two_clusters
 from tests.lab.conftest import LAB
-from tests.lab.earlier_release import build_release
+from tests.lab.earlier_release import build_release, install
 from tests.lab.fresh_cluster import newest
 from tests.lab.machine_site import parse_records
 from tests.lab.shared_folder import gluster_folder
-from tests.lab.test_upgrade import install
 
 pytestmark = [pytest.mark.slow(rare="the upgrade from the release before"), pytest.mark.timeout(1800)]
 

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import shlex
-import shutil
 
 import pytest
 
 from kvmha.lab import kvmha_package
-from tests.lab.earlier_release import build_release
+from tests.lab.earlier_release import build_release, copy_packages, install
 from tests.lab.test_guest_commands import NEW, new_definition, pids
 
 AGENTS = "/usr/lib/ocf/resource.d/kvmha"
@@ -20,11 +19,10 @@ EARLIER, EARLIER_NODE = "064374f5", "n2"
 @pytest.mark.slow(rare="an agent that is called in the middle of an upgrade")
 def test_agents_run_from_the_old_version_until_the_new_one_is_whole(cluster, checkout):
     node = cluster.plan.guests[0].prefers
-    root = f"/proc/{cluster.lab.leader(node)}/root"
-    shutil.copy(kvmha_package.find_package(None), f"{root}/tmp/kvmha.deb")
+    packages = copy_packages(cluster, node, kvmha_package.find_package(None))
     monitor = ("env", "OCF_ROOT=/usr/lib/ocf", f"{AGENTS}/VirtualDomain", "meta-data")
 
-    cluster.run(node, "dpkg", "--unpack", "/tmp/kvmha.deb", timeout=700)
+    cluster.run(node, "dpkg", "--unpack", *packages, timeout=700)
     # Hidden, not moved: on the node's overlay a move is a copy, which fails when a timer's Python writes bytecode.
     cluster.run(node, "mount", "--types", "tmpfs", "--read-only", "empty", LIBRARY)
     try:
@@ -32,16 +30,11 @@ def test_agents_run_from_the_old_version_until_the_new_one_is_whole(cluster, che
     finally:
         cluster.run(node, "umount", "--lazy", LIBRARY)
 
-    cluster.run(node, "dpkg", "--configure", "kvmha", timeout=120)
+    cluster.run(node, "dpkg", "--configure", "kvmha-agents", "kvmha", timeout=120)
     for agent in (checkout / "agents").iterdir():
         assert cluster.run(node, "cat", f"{AGENTS}/{agent.name}").out == agent.read_text()
     assert "kvmha" not in cluster.run(node, "dpkg-divert", "--list").out
     assert cluster.is_well(), "a monitor that failed would be seen here"
-
-
-def install(cluster, node, package):
-    shutil.copy(package, f"/proc/{cluster.lab.leader(node)}/root/tmp/kvmha.deb")
-    cluster.run(node, "dpkg", "--install", "/tmp/kvmha.deb", timeout=700)
 
 
 @pytest.fixture(scope="module")

@@ -69,7 +69,8 @@ TESTS = {
     "cockpit/": "lab/cockpit* contract/page_programs unit/cockpit_remedies",
     "handlers/": "lab/drbd/faults",
     "kvmha/tools/network/": "contract/vlan_bridges contract/guest_ports zoo/* lab/contract_in_node lab/debian_13",
-    "packaging/": "contract/packages lab/upgrade lab/release_upgrade lab/site_upgrade",
+    "packaging/": "contract/packages lab/package_split lab/upgrade lab/release_upgrade lab/site_upgrade "
+    "lab/drbd/agents_alone",
     "packaging/ansible/": "lab/ansible",
     "packaging/prometheus/": "contract/recorded_metrics lab/monitoring",
     "tests/sim/tools/": "sim/* lab/*played_*",

@@ -84,15 +84,24 @@ def test_scripts_are_executable(checkout: Path) -> None:
         pytest.param(False, True, 0, id="cluster-stopped"),
     ],
 )
+@pytest.mark.parametrize("script", ["prerm", "kvmha-agents.prerm"])
 def test_the_package_stays_while_the_cluster_needs_its_agents(
-    checkout: Path, tmp_path: Path, is_active: bool, has_resources: bool, code: int
+    checkout: Path, tmp_path: Path, is_active: bool, has_resources: bool, code: int, script: str
 ) -> None:
     for name, fails in (("systemctl", not is_active), ("cibadmin", not has_resources)):
         (tmp_path / name).write_text(f"#!/bin/sh\nexit {int(fails)}\n")
         (tmp_path / name).chmod(0o755)
-    argv = ("sh", checkout / "packaging/debian/prerm", "remove")
+    argv = ("sh", checkout / "packaging/debian" / script, "remove")
     done = run(argv, env={"PATH": f"{tmp_path}:/usr/bin:/bin"}, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr.startswith("kvmha: not removed: the cluster runs here")) == (code, bool(code))
+
+
+def test_no_package_brings_the_lab(checkout: Path) -> None:
+    for name in ("debian/control", "rpm/kvmha.spec"):
+        lines = (checkout / "packaging" / name).read_text().replace(",\n", ",").splitlines()
+        brought = "".join(line for line in lines if line.startswith(("Depends", "Requires", "Recommends")))
+        assert "kvmha-agents" in brought
+        assert "kvmha-lab" not in brought
 
 
 def test_dev_installs_what_the_lab_starts(checkout: Path) -> None:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import sys
-from pathlib import Path
 
 from kvmha.description import cluster_yaml
 from kvmha.lab import cluster_setup, uml_cluster_setup
@@ -37,10 +35,3 @@ def set_up(lab, package):
     give_pools(pair)
     add_recorder(pair)
     return pair
-
-
-def install(pair, node, package):
-    """Install a package in a node."""
-    content = base64.b64encode(Path(package).read_bytes()).decode()
-    script = "base64 -d > /var/tmp/kvmha.deb && dpkg --install /var/tmp/kvmha.deb && sync"
-    pair.run(node, "sh", "-c", script, given=content, timeout=900)

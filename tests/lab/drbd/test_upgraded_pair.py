@@ -14,7 +14,7 @@ from tests.lab.drbd.conftest import LAB
 from tests.lab.drbd.pool_pair import DESCRIPTION, kvmha
 from tests.lab.drbd.recorder import RECORDER, fail_over, find_qemus, wait_for_records
 from tests.lab.drbd.test_failed_migrations import assert_well
-from tests.lab.earlier_release import build_release
+from tests.lab.earlier_release import build_release, install
 from tests.lab.story_lab import StoryLab
 
 
@@ -41,9 +41,9 @@ def test_a_pair_is_upgraded_and_converted_and_its_guest_is_not_restarted(earlier
     (home,) = qemus
     other = next(node for node in pair.nodes if node != home)
 
-    earlier_pair.install(pair, other, package)
+    install(pair, other, package)
     assert home in kvmha(pair, other, "drbd", "convert", ok=(2,)).err
-    earlier_pair.install(pair, home, package)
+    install(pair, home, package)
     kvmha(pair, home, "cluster", "apply", DESCRIPTION)
     assert (count_primaries(pair), find_qemus(pair)) == (3, qemus)
 

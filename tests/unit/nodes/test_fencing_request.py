@@ -47,6 +47,15 @@ def test_a_lost_node_is_fenced_with_the_delay_of_the_scheduler(host):
     assert host.start_unit.call_args.args[1:] == ("kvmha-after-fencing.service",)
 
 
+@pytest.mark.parametrize(("code", "is_logged"), [(1, True), (5, False)])
+def test_a_service_that_is_not_installed_is_no_error(host, mocker, code, is_logged):
+    mocker.stop(host.start_unit)
+    host.commands["systemctl", "start", "--no-block", "kvmha-after-fencing.service"] = (code, "", "Failed to start")
+    log = mocker.patch("kvmha.system_log.write")
+    assert request(host) == [REBOOT]
+    assert ("cannot start" in str(log.call_args_list)) == is_logged
+
+
 def test_the_service_that_tells_people_starts_although_the_fencing_fails(host):
     host.commands[REBOOT] = (1, "", "No route to host")
     request(host)

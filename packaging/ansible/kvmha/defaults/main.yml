@@ -2,6 +2,9 @@
 # A .deb file beside the playbook, or the name of a package that the hosts find in their own repositories.
 kvmha_package: kvmha
 
+# With a .deb file: the file of kvmha-agents.
+kvmha_agents_package: "{{ kvmha_package | regex_replace('kvmha(?=[^/]*$)', 'kvmha-agents') }}"
+
 # The template of cluster.yaml, beside the playbook or in its folder templates.
 kvmha_description: cluster.yaml
 

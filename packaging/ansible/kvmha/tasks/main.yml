@@ -1,15 +1,16 @@
 ---
-- name: Copy the package
+- name: Copy the packages
   ansible.builtin.copy:
-    src: "{{ kvmha_package }}"
-    dest: /var/cache/kvmha.deb
+    src: "{{ item.value }}"
+    dest: /var/cache/{{ item.key }}.deb
     mode: "0644"
+  loop: "{{ {'kvmha': kvmha_package, 'kvmha-agents': kvmha_agents_package} | dict2items }}"
   when: kvmha_package.endswith('.deb')
 
 # The module apt installs a file without what it recommends, and libvirt's service is among that.
-- name: Install the package from the file
+- name: Install the packages from the files
   ansible.builtin.command:
-    cmd: apt-get install --yes --install-recommends -o DPkg::Lock::Timeout=300 /var/cache/kvmha.deb
+    cmd: apt-get install --yes --install-recommends -o DPkg::Lock::Timeout=300 /var/cache/kvmha.deb /var/cache/kvmha-agents.deb
   environment: {DEBIAN_FRONTEND: noninteractive, LC_ALL: C}
   register: kvmha_installed
   changed_when: "'Setting up ' in kvmha_installed.stdout"
