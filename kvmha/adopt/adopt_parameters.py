@@ -2,18 +2,24 @@
 
 Invariant: the resource stays the same and behaves the same, as far as both agents can express it. Every parameter that
 is dropped, added or changed is named with its reason; if one would make another resource of it, the adoption is
-refused. The tables in docs/adopt.md are the reference.
+refused. What no translation can keep is in differences.py.
 """
 
 from __future__ import annotations
 
 import ipaddress
+import re
 
+from kvmha.adopt.differences import SHELL_TRUE, name_differences
 from kvmha.record import Record
+from kvmha.resources.floating_ip.params import PARAMS as ADDRESS_PARAMS
+from kvmha.resources.virtual_domain.params import PARAMS as GUEST_PARAMS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
+
+    from kvmha.ocf.spec import Param
 
 GUEST, ADDRESS, REPLICA = "VirtualDomain", "FloatingIP", "DRBD"
 
@@ -79,6 +85,7 @@ def to_kvmha(
         _check_replica_clone(translator, clone or {})
     for name in sorted(translator.params.keys() - parameter_names):
         translator.drop(name, "the agent has no such parameter")
+    translator.notes += name_differences(agent, params)
     return translator.result()
 
 
@@ -127,22 +134,36 @@ def _guest_to_kvmha(translator: _Translator) -> None:
         translator.refusals.append(f"hypervisor: not supported: {uri} (expected qemu:///...)")
     for name in ("unset_utilization_cpu", "unset_utilization_host_memory", "unset_utilization_hv_memory"):
         translator.drop(name, "the agent writes utilization only where it is asked to")
-    still_default = [name for name in AUTOSET if not translator.params.get(name)]
-    if still_default:
-        effect = "utilization is no longer written unless this is set to true"
-        translator.notes.append(f"{', '.join(still_default)}: on in the shell agent, off here; {effect}")
+    _keep_false(translator, GUEST_PARAMS)
     if translator.params.get("seapath", "").lower() in TRUE_VALUES:
         translator.refusals.append("seapath=true: not supported (it keeps the definition in an RBD image)")
     _drop_unused_port(translator)
-    if "shutdown_mode" in translator.params:
-        translator.notes.append("shutdown_mode has an effect now; the shell agent ignores it")
+    _drop_unused_user(translator)
+    if not translator.params.get("backingfile"):
+        translator.drop("copyindirs", "it has no effect without backingfile")
     scripts = translator.params.get("monitor_scripts", "").split()
     relative = [script for script in scripts if not script.startswith("/")]
     if relative:
         translator.refusals.append(f"monitor_scripts: not an absolute path: {', '.join(relative)} (change it first)")
     if scripts:
         translator.monitor = {"name": "monitor", "interval": "120s", "timeout": "120s", DEPTH: "20"}
-        translator.notes.append("a monitor of depth 20 every 120 s is added: monitor_scripts run only in that monitor")
+        translator.notes.append("a monitor of depth 20 every 120 s is added, for monitor_scripts")
+
+
+def _keep_false(translator: _Translator, table: tuple[Param, ...]) -> None:
+    """Replace a word such as Yes, which is false only for the shell agent: force_stop would cut a guest's power."""
+    for name in (param.name for param in table if param.kind == "boolean"):
+        value = translator.params.get(name, "")
+        if value not in SHELL_TRUE and value.lower() not in ("", "0", "no", "false", "off"):
+            translator.put(name, "false", f"the shell agent takes {value} for false")
+
+
+def _drop_unused_user(translator: _Translator) -> None:
+    """Drop a user as whom the shell agent does not log in."""
+    if not re.fullmatch(r"[a-z][-a-z0-9]*", translator.params.get("migration_user", "")):
+        translator.drop("migration_user", "the shell agent ignores such a name, and logs in as root")
+    elif "ssh" not in translator.params.get("migration_transport", ""):
+        translator.drop("migration_user", "it has no effect without migration_transport=ssh")
 
 
 def _drop_unused_port(translator: _Translator) -> None:
@@ -151,13 +172,15 @@ def _drop_unused_port(translator: _Translator) -> None:
         translator.drop("migrateport", "the shell agent uses it only together with migration_network_suffix")
 
 
-AUTOSET = ("autoset_utilization_cpu", "autoset_utilization_host_memory", "autoset_utilization_hv_memory")
 TRUE_VALUES = ("1", "yes", "true", "ja", "on")
 """What the shell agents take for true (ocf_is_true in resource-agents)."""
 
 
 def _address_to_kvmha(translator: _Translator) -> None:
     params = translator.params
+    _keep_false(translator, ADDRESS_PARAMS)
+    if params.get("netmask") and not params.get("cidr_netmask"):
+        translator.put("cidr_netmask", params.pop("netmask"), "netmask is its old name")
     nic, colon, label = params.get("nic", "").partition(":")
     if colon:
         params["nic"] = nic
@@ -180,8 +203,11 @@ def _address_to_kvmha(translator: _Translator) -> None:
         translator.drop(name, why)
     is_ipv6 = ":" in params.get("ip", "")
     if is_ipv6 and "lvs_ipv6_addrlabel" not in params:
-        translator.put("lvs_ipv6_addrlabel", "true", "the shell agent's default, and the label exists")
-    if not is_ipv6:
+        translator.put("lvs_ipv6_addrlabel", "true", "the default of newer shell agents")
+    if is_ipv6:
+        translator.drop("iflabel", "it is for IPv4")
+    else:
+        translator.drop("preferred_lft", "the shell agent uses it only for IPv6")
         for name in ("lvs_ipv6_addrlabel", "lvs_ipv6_addrlabel_value", "nodad"):
             translator.drop(name, "it is for IPv6")
     count = params.get("arp_count", "")
@@ -200,8 +226,8 @@ DROPPED_ADDRESS_PARAMETERS = {
     "proto": "the agent does not look at routes",
     "run_arping": "every start checks for a duplicate, for duplicate_wait milliseconds",
     "clusterip_hash_seed": "an address is on one node at a time",
-    "clusterip_hash_table": "an address is on one node at a time",
-    "clusterip_hash_chain": "an address is on one node at a time",
+    "clusterip_table": "an address is on one node at a time",
+    "clusterip_chain": "an address is on one node at a time",
     "clusterip_mac_mangle": "an address is on one node at a time",
     "unique_clone_address": "an address is on one node at a time",
 }

@@ -16,6 +16,22 @@ start-runs-elsewhere:
   tests:
     - unit/resources/virtual_domain/test_start_checks.py::test_a_guest_that_is_paused_on_a_peer_runs_there
 
+probe-without-definition:
+  harm: a guest whose definition is absent runs on, and the cluster starts it elsewhere
+  file: resources/virtual_domain/guest_name.py
+  text: 'if _may_be_ours(agent, guest):'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_guest_name.py
+
+old-persistent-definition-saved:
+  harm: a definition that stayed on a node replaces the newer file, and the guest starts on old disks
+  file: resources/virtual_domain/saved_state.py
+  text: 'if domain.is_persistent and not is_proven_new and'
+  instead: 'if False and'
+  tests:
+    - unit/resources/virtual_domain/test_saved_state.py
+
 start-peer-not-fenced:
   harm: a guest starts while a lost node that may run it is not fenced
   file: policy/start_checks.py

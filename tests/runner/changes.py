@@ -48,10 +48,10 @@ TESTS = {
     "kvmha/resources/": "lab/acceptance lab/failover",
     "kvmha/resources/drbd/": "lab/drbd/agent lab/drbd/faults lab/drbd/power_cuts lab/drbd/story lab/drbd/tie_breaker "
     "lab/drbd/failed_migrations lab/drbd/pair_late_fencing lab/drbd/pair_migrations lab/drbd/pair_resyncs "
-    "sim/held_roles",
-    "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip*",
+    "sim/held_roles shell_agents/replica",
+    "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip* shell_agents/address",
     "kvmha/resources/virtual_domain/": "zoo/* contract/stalled_ceph lab/virtual_domain lab/stop lab/start_checks "
-    "contract/guest_resets "
+    "contract/guest_resets shell_agents/guest "
     "lab/identity lab/health lab/needless_restarts lab/migration* lab/modular_libvirt lab/zoo lab/drbd/stock_*",
     "kvmha/site/": "site/* contract/nsupdate_hook backups/last_backup lab/*site* lab/drbd/second_site",
     "kvmha/snapshots/": "backups/image_snapshots backups/ceph_pool zoo/* lab/image_snapshots lab/drbd/snapshot*",

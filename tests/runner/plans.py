@@ -27,7 +27,9 @@ WITH_RESTIC = ("tests/backups", "tests/site", "tests/unit/backup/test_store.py")
 WITH_RESTIC_SLOW = "tests/backups/test_refusing_servers.py"
 
 ROOTLESS, SYSTEM, CONTAINERS, DRBD = KINDS = ("rootless", "system", "containers", "drbd")
-SYSTEM_FOLDERS = ("tests/backups/", "tests/disks/", "tests/site/", "tests/zoo/", "tests/lab/scheduler/")
+SYSTEM_FOLDERS = tuple(
+    f"tests/{name}/" for name in ("backups", "disks", "shell_agents", "site", "zoo", "lab/scheduler")
+)
 
 SHARES = {ROOTLESS: "80+2", SYSTEM: "20+1", CONTAINERS: "3+1"}
 """How many ordinary and slow tests of each kind have their turn in a run of CI."""

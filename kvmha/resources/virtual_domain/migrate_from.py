@@ -25,7 +25,7 @@ def take_over_guest(agent: VirtualDomain) -> int:
 
     migrate_to succeeds only when the guest runs here, so that a guest which is not here at all will not come any more.
     """
-    from kvmha.resources.virtual_domain import disk_record, firmware, utilization
+    from kvmha.resources.virtual_domain import disk_record, firmware, saved_state, utilization
 
     guest = _find_arrived_guest(agent)
     status = _wait_until_running(agent, guest)
@@ -41,6 +41,7 @@ def take_over_guest(agent: VirtualDomain) -> int:
         agent.report.log(f"{guest.label}: arrived, but could not start again here: {errors}", warning=True)
     code = agent.report_state(guest, status)
     if code == codes.SUCCESS:
+        saved_state.renew_persistent(agent, guest, libvirt)
         utilization.write(agent, guest, libvirt)
     # Pacemaker's scheduler takes a 190 of this action for a move that failed; the monitor says it.
     return codes.SUCCESS if code == codes.DEGRADED else code

@@ -26,6 +26,7 @@ from kvmha.resources.virtual_domain import (
     migration_address,
     migration_parameters,
     orphaned_connections,
+    saved_state,
 )
 from kvmha.resources.virtual_domain.libvirt_retry import retry_of_action
 from kvmha.resources.virtual_domain.migration_control import MigrationControl
@@ -114,6 +115,8 @@ class GuestMigration:
         self._check_target_definition(is_persistent=is_persistent)
         resources = self.agent.drbd_disks().find_open(self.guest) if self.agent.may_hold_disks() else []
         self._prepare(resources)
+        if domain.is_persistent and saved_state.is_persistent_saved(self.agent, self.guest, self.libvirt):
+            is_persistent = True
         memory_uri = migration_address.choose_memory_uri(self.agent, self.target, self.peer)
         self.inputs = migration_history.gather_inputs(self.agent, self.guest, self.libvirt)
         domain_jobs.clear_jobs(self.agent, self.guest, self.target, self.libvirt)
@@ -231,7 +234,7 @@ class GuestMigration:
 
     def _prepare(self, drbd_resources: list[str]) -> None:
         """Start its pools and networks there, save its definition, and mark it. Raises OcfError, LibvirtError."""
-        from kvmha.resources.virtual_domain import pools_and_networks, saved_state
+        from kvmha.resources.virtual_domain import pools_and_networks
 
         xml = qemu_process.parse_definition(qemu_process.read_status_xml(self.agent.host, self.guest))
         if self.agent.param("start_resources"):

@@ -203,9 +203,10 @@ PARAMS = (
     Param(
         name="save_config_on_stop", default="false", kind="boolean",
         shortdesc="Save the guest's definition when it stops or migrates",
-        longdesc="""Write the running guest's definition to config when the guest stops or migrates, so that changes
-        made with virsh survive. The file is replaced as a whole, only if the definition changed, and never if it
-        defines another guest. Not allowed with domain, whose definition libvirt keeps.""",
+        longdesc="""Write the guest's definition to config when the guest stops or migrates, so that changes made
+        with virsh survive. After virsh edit the domain is persistent, and other changes need --config. The file is
+        replaced as a whole, only if the definition changed, and never if it defines another guest. Not allowed with
+        domain, whose definition libvirt keeps.""",
     ),
     Param(
         name="sync_config_on_stop", default="false", kind="boolean",

@@ -2,6 +2,9 @@
 
 Invariant: a saved memory state under its final name fits the guest's disks. It gets that name when it is complete and
 the guest has ended, and loses it before libvirt is asked to restore it.
+
+virsh edit makes a running guest a persistent domain, which stays on that node while the file changes on others. So a
+persistent definition replaces the file only if it has changed since the start, or, where that is unknown, is newer.
 """
 
 from __future__ import annotations
@@ -52,6 +55,13 @@ def before_stop(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) ->
             _take_over_disks(agent, guest)
     except (OcfError, CommandError, OSError) as error:
         agent.report.log(f"{guest.label}: cannot save its definition: {error}", warning=True)
+
+
+def after_end(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
+    """Save the edit of a guest that has run here and has ended by itself. Raises OcfError, CommandError, OSError."""
+    started = agent.read_started()
+    if saves_definition(agent) and started is not None and not started.is_starting:
+        _save_definition(agent, guest, libvirt)
 
 
 def save_instead(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> bool:
@@ -172,6 +182,41 @@ def saves_definition(agent: VirtualDomain) -> bool:
     return bool(is_asked and agent.param("config"))
 
 
+def renew_persistent(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
+    """Replace a persistent definition that is older than the file: the next virsh edit would begin from it."""
+    if not saves_definition(agent):
+        return
+    try:
+        domain = libvirt.domain(guest)
+        if domain is not None and domain.is_persistent and _lead_over_file(agent, domain.identity) < 0:
+            defined = agent.read_definition()
+            if defined.guest == domain.identity:
+                libvirt.define(defined.xml)
+    except (OcfError, CommandError, OSError) as error:
+        agent.report.log(f"{guest.label}: cannot renew its persistent definition: {error}", warning=True)
+
+
+def is_persistent_saved(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> bool:
+    """Tell whether the file holds a guest's persistent definition, which then has to migrate with it.
+
+    Otherwise the target would save the running guest's definition over an edit that waits for a restart.
+    """
+    if not saves_definition(agent):
+        return False
+    try:
+        return libvirt.restart_definition(guest) == agent.read_definition().xml
+    except (OcfError, CommandError):
+        return False
+
+
+def _lead_over_file(agent: VirtualDomain, guest: GuestIdentity) -> float:
+    """Return the seconds by which the persistent definition is newer than the file. Raises CommandError, OSError."""
+    host = agent.host
+    path = agent.param("config")
+    written_at = host.call_with_timeout(lambda: host.changed_at(path), what=path, timeout=_file_limit(agent))
+    return host.changed_at(f"{qemu_process.DEFINITIONS_FOLDER}/{guest.name}.xml") - written_at
+
+
 def _take_over_disks(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Take over disks that moved since the last monitor into the cluster's definition. Raises OcfError."""
     started, disks = agent.read_started(), qemu_process.read_disks(agent.host, guest)
@@ -185,16 +230,19 @@ def _take_over_disks(agent: VirtualDomain, guest: GuestIdentity) -> None:
 
 
 def _save_definition(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
-    """Write the running guest's definition over its file if it changed. Raises OcfError, CommandError, OSError."""
+    """Write the guest's next definition over its file if it changed. Raises OcfError, CommandError, OSError."""
     path = agent.param("config")
     domain = libvirt.domain(guest)
-    if domain is None or not domain.is_active:
+    if domain is None:
         return
-    if domain.is_persistent:
-        raise OcfError(codes.ERR_GENERIC, "libvirt has it as a persistent domain too, and keeps changes there")
     xml = libvirt.restart_definition(guest)
     started = agent.read_started()
-    if not xml or (started is not None and started.digest == _digest(xml)):
+    digest = started.digest if started is not None else ""
+    if not xml or digest == _digest(xml):
+        return
+    # Without a guest, another node may have had it since, and saved a later edit.
+    is_proven_new = bool(digest) and domain.is_active
+    if domain.is_persistent and not is_proven_new and _lead_over_file(agent, domain.identity) < 0:
         return
     old = definition.read_file(agent)
     if old.decode("utf-8", "replace") == xml:

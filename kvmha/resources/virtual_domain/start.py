@@ -300,6 +300,7 @@ class GuestStart:
         """Record the started guest, its definition's digest and its disks; return the exit code."""
         agent = self.agent
         identified = qemu_process.complete_identity(self.host, guest)
+        saved_state.renew_persistent(agent, identified, self.libvirt)
         # Its disks are now those of its definition, however that spells them.
         disks = qemu_process.read_disks(self.host, identified)
         agent.record_started(

@@ -123,6 +123,8 @@ class GuestStop:
     def run(self) -> None:
         """Stop the guest. Raises OcfError if it is not provably absent when the time is up."""
         if not self._why_not_absent():
+            if self.agent.param("save_config_on_stop") or self.agent.param("sync_config_on_stop"):
+                self._try_to_save("after_end", self.shutdown_libvirt)
             return
         # libvirt forgets a QEMU that outlasts its destroy.
         status_xml = qemu_process.read_status_xml(self.host, self.guest)

@@ -58,10 +58,6 @@ class Definitions(StartObjects):
 
         return self._call(query)
 
-    def define(self, xml: str) -> None:
-        """Make a persistent domain."""
-        self._call(lambda _libvirt, connection: connection.defineXML(xml))
-
     def enable_autostart(self, guest: GuestIdentity) -> None:
         """Have libvirt start a persistent domain at boot."""
         self._on_domain(guest, lambda _libvirt, domain: domain.setAutostart(1))

@@ -143,6 +143,10 @@ class StartObjects(Connection):
         """Return the value of a secret. Raises LibvirtError, also for one that is private."""
         return self._on_secret(secret, lambda found: found.value(0))  # type: ignore[no-any-return]
 
+    def define(self, xml: str) -> None:
+        """Make a persistent domain."""
+        self._call(lambda _libvirt, connection: connection.defineXML(xml))
+
     def start_pool(self, name: str) -> bool:
         """Start a storage pool, or see what is new in one that is active; tell whether it was started."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.adopt import adopt_parameters
+from kvmha.adopt.differences import name_differences
 from tests.unit.adopt.adopt_cluster import KNOWN
 
 
@@ -51,6 +52,15 @@ def test_a_guest_that_would_be_another_thing_is_refused(given, message):
     assert any(message in sentence for sentence in guest(**given).refusals)
 
 
+@pytest.mark.parametrize(
+    ("name", "concerned", "other"),
+    [("save_config_on_stop", "true", "false"), ("migration_downtime", "50", "0"), ("shutdown_mode", "agent", "")],
+)
+def test_a_difference_is_named_only_for_a_guest_that_it_concerns(name, concerned, other):
+    assert any(note.startswith(name) for note in guest(**{name: concerned}).notes)
+    assert not any(note.startswith(name) for note in guest(**{name: other}).notes)
+
+
 def test_scripts_of_the_monitor_get_a_monitor_of_their_depth():
     assert guest().monitor is None
     found = guest(monitor_scripts="/a /b")
@@ -79,7 +89,9 @@ PROMOTABLE = {"promotable": "true"}
 
 def replica(clone=PROMOTABLE, **params):
     known = KNOWN["ocf:kvmha:DRBD"]
-    return adopt_parameters.to_kvmha("ocf:linbit:drbd", {"drbd_resource": "r0", **params}, known, clone=clone)
+    found = adopt_parameters.to_kvmha("ocf:linbit:drbd", {"drbd_resource": "r0", **params}, known, clone=clone)
+    differences = name_differences("ocf:linbit:drbd", params)
+    return found.replace(notes=tuple(note for note in found.notes if note not in differences))
 
 
 def test_a_replica_in_other_words():

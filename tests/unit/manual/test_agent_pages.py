@@ -82,6 +82,6 @@ def test_the_pages_in_docs_show_the_tables_as_they_are_now(checkout, pages):
 
 
 def test_every_parameter_that_switchers_know_or_meet_is_spoken_of(checkout):
-    page = (checkout / "docs/adopt.md").read_text().partition("### VirtualDomain")[2]
+    page = (checkout / "docs/adopt.md").read_text().partition("## Differences")[2]
     assert [name for name in HEARTBEAT if f"`{name}`" not in page] == []
     assert [param.name for param in VirtualDomain.params if f"`{param.name}`" not in page] == []

@@ -85,12 +85,29 @@ class TestDefinition:
         assert not host.processes
         assert host.files[CONFIG].decode() == definition()
 
-    def test_a_guest_that_libvirt_keeps_as_well_is_not_saved_from_there(self, host, libvirt, keep, log):
+    @pytest.mark.parametrize("has_ended", [False, True])
+    def test_an_edit_is_saved(self, host, libvirt, keep, has_ended):
+        assert call(host, "start", **keep) == codes.SUCCESS
+        (guest,) = libvirt.guests
+        guest.is_persistent = True
+        guest.xml = CHANGED
+        if has_ended:
+            libvirt.end(guest)
+        assert call(host, "stop", **keep) == codes.SUCCESS
+        assert host.files[CONFIG].decode() == CHANGED
+
+    def test_an_older_persistent_definition_is_not_saved(self, host, libvirt, keep):
         guest = libvirt.run_guest()
-        guest.is_persistent, guest.xml = True, CHANGED
+        guest.is_persistent = True
+        guest.xml = CHANGED
+        host.written[CONFIG] = 100.0
         assert call(host, "stop", **keep) == codes.SUCCESS
         assert host.files[CONFIG].decode() == definition()
-        assert any("keeps changes there" in line for line in log)
+
+    def test_a_node_that_has_not_run_the_guest_saves_nothing(self, host, libvirt, keep):
+        libvirt.define_guest().xml = CHANGED
+        assert call(host, "stop", **keep) == codes.SUCCESS
+        assert host.files[CONFIG].decode() == definition()
 
     def test_it_is_refused_for_a_persistent_domain(self, host, libvirt, keep, capfd):
         assert call(host, "validate-all", {"domain": "web1", **keep}) == codes.ERR_CONFIGURED
