@@ -318,6 +318,67 @@ LAYOUTS = {
     ),
 }
 
+STORAGE_LAYOUTS = {
+    # Red Hat's GFS2 on a shared volume group.
+    "gfs2-lvmlockd": Layout(
+        resources=(
+            clone("locking-clone", group("locking", dlm(), primitive("lvmlockd", "ocf:heartbeat:lvmlockd"))),
+            clone(
+                "vg-clone",
+                group(
+                    "vg",
+                    primitive(
+                        "lv",
+                        "ocf:heartbeat:LVM-activate",
+                        "vgname=vg1 lvname=lv1 activation_mode=shared vg_access_mode=lvmlockd",
+                    ),
+                    mount("fs", "/dev/vg1/lv1", "/mnt/gfs1", "gfs2"),
+                ),
+            ),
+            *(guest(name, "/mnt/gfs1") for name in GUESTS),
+        ),
+        constraints=(*tie("vg-clone", "locking-clone"), *tie("vm1", "vg-clone"), *tie("vm2", "vg-clone")),
+        disks=images("/mnt/gfs1"),
+        needs={"vm1": "fs", "vm2": "fs", "fs": "lv dlm", "lv": "lvmlockd"},
+    ),
+    # SUSE's Administration Guide, "Cluster multi-device"; the constraints name a template.
+    "cluster-md": Layout(
+        resources=(
+            clone(
+                "storage",
+                group("g", dlm(), primitive("raid", "ocf:heartbeat:Raid1", "raiddev=/dev/md0 force_clones=true")),
+            ),
+            primitive("T", GUEST_AGENT, meta=LIVE, operations=GUEST_OPERATIONS, size="hv_memory=2048", tag="template"),
+            *(primitive(name, "T", f"config=/etc/{name}.xml", operations="") for name in GUESTS),
+        ),
+        constraints=tie("T", "storage"),
+        disks=("/dev/md0p1", "/dev/md0p2"),
+        needs={"vm1": "raid", "vm2": "raid", "raid": "dlm"},
+    ),
+    # DRBD's user's guide, "Highly available LVM with Pacemaker", in the old spelling.
+    "lvm-on-drbd": Layout(
+        resources=(
+            element(
+                "master", "id=ms-r1", drbd("r1")[0], *values("meta_attributes", "master-max=1 clone-max=2 notify=true")
+            ),
+            primitive("lvm", "ocf:heartbeat:LVM", "volgrpname=on-r1"),
+            *(guest(name, "/etc", meta="") for name in GUESTS),
+        ),
+        constraints=(
+            element("rsc_colocation", "id=on-drbd rsc=lvm with-rsc=ms-r1 with-rsc-role=Master score=INFINITY"),
+            element(
+                "rsc_order", "id=after-drbd first=ms-r1 first-action=promote then=lvm then-action=start score=INFINITY"
+            ),
+            *tie("vm1", "lvm"),
+            *tie("vm2", "lvm"),
+        ),
+        node_attributes=UP_TO_DATE,
+        disks=("/dev/on-r1/vm1", "/dev/mapper/on--r1-vm2"),
+        needs={"vm1": "lvm", "vm2": "lvm", "lvm": "r1"},
+    ),
+}
+"""Storage as its vendors show it, with guests put on top."""
+
 
 def make_cib(layout: Layout, *, is_adopted: bool = False) -> str:
     """Return the CIB of a layout, with both nodes online and nothing started."""
@@ -336,7 +397,9 @@ def make_cib(layout: Layout, *, is_adopted: bool = False) -> str:
         state.append(E.transient_attributes(*values("instance_attributes", layout.node_attributes), id=str(number)))
         status.append(state)
     for resource in resources.iter("primitive", "template"):
-        if is_adopted and resource.get("type") in ADOPTED:
+        # kvmha adopt leaves DRBD with two primaries to its shell agent.
+        is_dual = resource.find("../meta_attributes/nvpair[@name='promoted-max'][@value='2']") is not None
+        if is_adopted and resource.get("type") in ADOPTED and not is_dual:
             resource.attrib.update({"provider": "kvmha", "type": ADOPTED[resource.get("type")]})
     properties = f"stonith-enabled=true cluster-name=old cluster-infrastructure=corosync {layout.properties}"
     configuration = E.configuration(

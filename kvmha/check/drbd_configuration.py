@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.check.remedies import SETUP
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.facts.records import DRBD_AGENTS
+from kvmha.facts.ties import PROMOTE
 from kvmha.policy.peer_data import is_same_node
 from kvmha.remedy import advise, advise_step
 
@@ -83,6 +84,40 @@ def net_number(resource: DrbdResource, name: str, default: int) -> int:
     return int(text) if text.isdigit() else default
 
 
+def allows_two_primaries(resource: DrbdResource) -> bool:
+    """Tell whether the configuration lets both replicas be Primary."""
+    return resource.option("net", "allow-two-primaries") == "yes"
+
+
+def _count_promoted(facts: Facts, resource: DrbdResource) -> int:
+    """Return how many replicas Pacemaker promotes; none in a plain clone, as kvmha makes it."""
+    for each in facts.resources(DRBD_AGENTS):
+        if each.params.get("drbd_resource") == resource.name and facts.ties.find_outermost(each.id).is_promotable:
+            return facts.ties.count_instances((each.id, PROMOTE))
+    return 0
+
+
+def _is_customary(facts: Facts, resource: DrbdResource, policy: str) -> bool:
+    """Tell whether a policy is one that DRBD's user's guide shows for such a promotable clone."""
+    if policy == "resource-only":
+        return _count_promoted(facts, resource) == 1
+    return policy == "discard-secondary" and _count_promoted(facts, resource) > 0
+
+
+def _check_drbd_split_writes(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource is None:
+            continue
+        problem = Problem(subject=f"DRBD {resource.name}", message="a split can lose the last writes of one side")
+        if _is_customary(facts, resource, fencing_policy(resource)):
+            yield problem.replace(chain="fencing resource-only", by_hand=_policy_steps(resource))
+        if _is_customary(facts, resource, resource.option("net", "after-sb-1pri") or ""):
+            step = "net { after-sb-1pri disconnect; }   # in the resource, then drbdadm adjust"
+            yield problem.replace(chain="after-sb-1pri discard-secondary", by_hand=(step,))
+
+
 def _check_drbd_fencing(facts: Facts) -> Iterator[RuleResult]:
     for resource, unknown in _used_resources(facts):
         if unknown:
@@ -99,7 +134,7 @@ def _check_drbd_fencing(facts: Facts) -> Iterator[RuleResult]:
                 yaml="replication: {fencing: resource-and-stonith}",
                 by_hand=_policy_steps(resource),
             )
-        elif policy == "resource-only":
+        elif policy == "resource-only" and not _is_customary(facts, resource, policy):
             yield Problem(
                 subject=f"DRBD {resource.name}",
                 message="writes go on while the peer is being outdated, which cannot work when all links are down",
@@ -164,7 +199,7 @@ def _check_drbd_two_primaries(facts: Facts) -> Iterator[RuleResult]:
     for resource, unknown in _used_resources(facts):
         if unknown:
             yield unknown
-        elif resource and (resource.option("net", "allow-two-primaries") or "no") == "yes":
+        elif resource and allows_two_primaries(resource) and _count_promoted(facts, resource) < 2:
             yield Problem(
                 subject=f"DRBD {resource.name}",
                 message="both sides may write at any time, which destroys an ordinary file system",
@@ -181,9 +216,9 @@ def _check_drbd_after_split(facts: Facts) -> Iterator[RuleResult]:
             yield unknown
         for name in ("after-sb-0pri", "after-sb-1pri", "after-sb-2pri"):
             policy = (resource.option("net", name) if resource else None) or "disconnect"
-            if policy.split()[0] not in SAFE_AFTER_SPLIT:
+            if resource and policy.split()[0] not in SAFE_AFTER_SPLIT and not _is_customary(facts, resource, policy):
                 yield Problem(
-                    subject=f"DRBD {resource.name if resource else ''}",
+                    subject=f"DRBD {resource.name}",
                     message="after a split brain DRBD discards the writes of one side without asking",
                     chain=f"{name} {policy}; expected disconnect",
                     yaml=f"drbd: options: leave {name} out",
@@ -353,11 +388,14 @@ RULES = (
          looks_at="The fencing policy towards a host without a disk.",
          why="The loss of a tie-breaker should cost nothing."),
     Rule(id="drbd-two-primaries", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_two_primaries,
-         looks_at="allow-two-primaries in the configuration.",
+         looks_at="allow-two-primaries without promoted-max=2.",
          why="Two primaries are needed only during a migration."),
     Rule(id="drbd-after-split", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_after_split,
          looks_at="after-sb-0pri, after-sb-1pri and after-sb-2pri.",
          why="An administrator should choose which node's data are discarded."),
+    Rule(id="drbd-split-writes", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_split_writes,
+         looks_at="resource-only and discard-secondary in a promotable clone.",
+         why="Both are customary, and can lose writes."),
     Rule(id="drbd-ping", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_ping,
          looks_at="timeout against ping-int and connect-int.",
          why="drbd.conf(5) requires timeout to be lower than both."),

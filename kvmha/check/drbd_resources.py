@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from kvmha.check.drbd_configuration import PING_INTERVAL_S, PING_TIMEOUT_DS, TIMEOUT_DS, net_number
+from kvmha.check.drbd_configuration import (
+    PING_INTERVAL_S,
+    PING_TIMEOUT_DS,
+    TIMEOUT_DS,
+    allows_two_primaries,
+    net_number,
+)
 from kvmha.check.remedies import APPLY, set_timeout
 from kvmha.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.description import primary_role
+from kvmha.facts.guest_stacks import GuestStacks
 from kvmha.facts.records import DRBD_AGENTS, GUEST_AGENT, PRIMARY_AGENT
+from kvmha.facts.ties import PROMOTE
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.remedy import advise, advise_step
@@ -28,24 +36,26 @@ HANDLER_S = 10.0
 
 
 def _find_clone(facts: Facts, resource: Resource) -> Resource | None:
-    parent = facts.cib.resource(resource.parent) if facts.cib is not None and resource.parent else None
-    return parent if parent is None or parent.kind == "clone" else _find_clone(facts, parent)
+    around = facts.ties.find_outermost(resource.id)
+    return around if around.kind == "clone" else None
 
 
 def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
+    single = {each.name for each in facts.drbd or () if not allows_two_primaries(each)}
     for resource in facts.resources(DRBD_AGENTS):
-        clone = _find_clone(facts, resource)
-        meta = {} if clone is None else clone.meta
-        most = meta.get("promoted-max", meta.get("master-max", "1"))
-        if clone is not None and most.isdigit() and int(most) > 1:
+        most = facts.ties.count_instances((resource.id, PROMOTE))
+        is_own = resource.agent == primary_role.REPLICA_AGENT
+        if most > 1 and (is_own or resource.params.get("drbd_resource") in single):
+            clone = facts.ties.find_outermost(resource.id).id
+            refuser = resource.agent if is_own else "DRBD without allow-two-primaries"
             yield Problem(
-                subject=clone.id,
-                message="both replicas stay promoted all the time, not only during a migration",
+                subject=clone,
+                message=f"both replicas are to stay promoted, which {refuser} refuses",
                 chain=f"promoted-max {most}",
                 yaml="the templates use a clone that is not promotable; " + APPLY,
                 by_hand=(
                     advise_step(
-                        f"pcs resource meta {clone.id} promoted-max=1", condition="while only one node is promoted"
+                        f"pcs resource meta {clone} promoted-max=1", condition="while only one node is promoted"
                     ),
                 ),
             )
@@ -119,28 +129,27 @@ def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
 def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
     if facts.cib is None:
         return
-    used = {colocation.with_resource for colocation in facts.cib.colocations}
-    used |= {name for colocation in facts.cib.colocations for group in colocation.sets for name in group.resources}
+    stacks = GuestStacks(facts)
+    # Where it is known who needs a disk, storage-untied names the constraint.
+    used = facts.ties.colocated | {need.lower for guest in facts.guests for need in stacks.list_needs(guest.id)}
     # No guest has to hold a disk, such as one that a pool keeps; drbd-untied is about those that do.
     used |= primary_role.list_held(facts.cib).keys()
     for resource in facts.resources(DRBD_AGENTS):
         if not {resource.id, resource.parent} & used:
+            around = facts.ties.find_outermost(resource.id)
+            target = f"Promoted {around.id}" if around.is_promotable else around.id
             yield Problem(
                 subject=resource.parent or resource.id,
                 message="no guest is colocated with this resource: a guest can start where its disk is not writable",
-                chain="no colocation constraint names the resource",
+                chain="no mandatory colocation names the resource",
                 yaml="guests: name the resource under disks; " + APPLY,
-                by_hand=(
-                    advise(
-                        f"pcs constraint colocation add GUEST with {resource.parent or resource.id}", blanks=["GUEST"]
-                    ),
-                ),
+                by_hand=(advise(f"pcs constraint colocation add GUEST with {target}", blanks=["GUEST"]),),
             )
 
 
 RULES = (
     Rule(id="drbd-promoted-max", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_promoted_max,
-         looks_at="promoted-max of DRBD's clone.",
+         looks_at="promoted-max against the agent and allow-two-primaries.",
          why="Pacemaker promotes as many instances as promoted-max allows."),
     Rule(id="drbd-notify", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_notify,
          looks_at="notify of DRBD's clone.",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.check.remedies import APPLY
 from kvmha.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.facts.records import ADDRESS_AGENTS
+from kvmha.facts.ties import START
 from kvmha.policy.network_links import normalize_address
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import parse_interval_ms
@@ -54,12 +55,11 @@ def _check_address_of_node(facts: Facts) -> Iterator[RuleResult]:
 def _check_address_order(facts: Facts) -> Iterator[RuleResult]:
     if facts.cib is None:
         return
-    orders = {(order.first, order.then) for order in facts.cib.orders}
     guests = {guest.id for guest in facts.guests}
     for resource in facts.resources(ADDRESS_AGENTS):
         for colocation in facts.cib.colocations:
             guest = colocation.with_resource
-            if colocation.resource == resource.id and guest in guests and (guest, resource.id) not in orders:
+            if colocation.resource == resource.id and guest in guests and not _is_ordered(facts, guest, resource.id):
                 yield Problem(
                     subject=resource.id,
                     message=f"no order after {guest}: clients connect before the guest runs",
@@ -67,6 +67,11 @@ def _check_address_order(facts: Facts) -> Iterator[RuleResult]:
                     yaml="floating_ips: follows sets the colocation and the order; " + APPLY,
                     commands=(f"pcs constraint order start {guest} then start {resource.id}",),
                 )
+
+
+def _is_ordered(facts: Facts, one: str, other: str) -> bool:
+    """Tell whether either starts first: an order the other way round would make a loop."""
+    return facts.ties.is_after((one, START), (other, START)) or facts.ties.is_after((other, START), (one, START))
 
 
 def _check_address_unwatched(facts: Facts) -> Iterator[RuleResult]:

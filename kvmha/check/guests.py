@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import errno
+import os
+
 from kvmha.check.remedies import set_meta
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, find_unknown_nodes, nodes_with
+from kvmha.facts.guest_stacks import GuestStacks
 from kvmha.facts.records import KEPT
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import parse_score
@@ -46,9 +50,10 @@ def _check_guest_memory(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_guest_immovable(facts: Facts) -> Iterator[RuleResult]:
+    stacks = GuestStacks(facts)
     for guest in facts.guests:
         # An explicit false is intended.
-        if "allow-migrate" not in guest.resource.meta:
+        if "allow-migrate" not in guest.resource.meta and not stacks.is_on_exclusive_storage(guest.id):
             yield Problem(
                 subject=guest.id,
                 message="not migrated live: a move shuts the guest down and boots it on the target",
@@ -133,24 +138,29 @@ def _check_conflicts(facts: Facts, *codes: str) -> Iterator[RuleResult]:
 
 
 def _check_definition(facts: Facts) -> Iterator[RuleResult]:
+    stacks = GuestStacks(facts)
     for guest in facts.guests:
+        yield from find_unknown_nodes(facts, "definitions")
         path = guest.resource.params.get("config", "")
+        nodes = (node for node, _ in nodes_with(facts, "definitions") if node)
+        seen = {node.node: each for node in nodes for each in node.definitions or () if path and each.path == path}
+        is_mounted = stacks.is_brought(path)
         by_digest: dict[str, list[str]] = {}
-        for node, unknown in nodes_with(facts, "definitions"):
-            if unknown or node is None:
-                if unknown:
-                    yield unknown
-                continue
-            definition = next((definition for definition in node.definitions or () if definition.path == path), None)
-            if path and definition is not None and definition.error:
+        for node, definition in seen.items():
+            is_absent = definition.error.endswith(os.strerror(errno.ENOENT))
+            if is_absent and stacks.may_get_definition(guest.id):
+                if not is_mounted or not facts.definitions_of(guest.resource):
+                    yield Unknown(subject=guest.id, message=f"{path} is not on {node}, where a resource may mount it")
+            elif definition.error:
+                copy = advise_step(("scp", f"OTHER:{path}", path), node=node, blanks=[f"OTHER:{path}"])
                 yield Problem(
                     subject=guest.id,
-                    message=f"cannot start on {node.node}: {definition.error}",
+                    message=f"cannot start on {node}: {definition.error}",
                     chain=f"config {path}",
-                    by_hand=(advise_step(("scp", f"OTHER:{path}", path), node=node.node, blanks=[f"OTHER:{path}"]),),
+                    by_hand=(f"repair {path} where it is mounted" if is_mounted else copy,),
                 )
-            elif definition is not None and definition.digest:
-                by_digest.setdefault(definition.digest, []).append(node.node)
+            elif definition.digest and not is_mounted:
+                by_digest.setdefault(definition.digest, []).append(node)
         if len(by_digest) > 1:
             yield Problem(
                 subject=guest.id,
@@ -165,8 +175,6 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
     for _, unknown in nodes_with(facts, "definitions"):
         if unknown and unknown.subject not in facts.missing_by_node:
             yield unknown
-    locations = facts.cib.locations if facts.cib is not None else ()
-    bans = {(location.resource, location.node) for location in locations if location.score == "-INFINITY"}
     for guest in facts.guests:
         for node, lacking in sorted(guest.missing.items()):
             # The rule local-disk has those.
@@ -175,7 +183,7 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
             asked = facts.facts_of_node(node)
             has_answered = asked is not None and asked.definitions is not None
             is_reported = has_answered and missing == (guest.resource.params.get("config", ""),)
-            if missing and not is_reported and (guest.id, node) not in bans:
+            if missing and not is_reported and not facts.is_banned(guest.id, node):
                 yield Problem(
                     subject=guest.id,
                     message=f"cannot start on {node}: missing {', '.join(missing)}",

@@ -23,6 +23,9 @@ AREA = "guests"
 QUICK_SHUTDOWN_S = 10.0
 """What a guest may need to shut down whose time is only the default."""
 
+QUICK_START_S = 10.0
+"""What libvirt and QEMU need for a start on a node that is not overloaded."""
+
 SLOWEST_MONITOR_S = 60.0
 
 MONITOR = {"interval": "10s", "timeout": f"{timing.MONITOR}s", "enabled": ""}
@@ -101,6 +104,7 @@ def _check_start_timeout(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"libvirt and QEMU {timing.START_BASE_S:g} s{memory} = {limits[1]:g} s > start {limits[0]:g} s",
                 yaml="the templates compute the timeout; " + APPLY,
                 commands=set_timeout(facts, guest.resource, "start", limits[2]),
+                is_assumed=limits[0] >= QUICK_START_S,
             )
 
 
@@ -204,6 +208,7 @@ def _check_on_fail_idle(facts: Facts) -> Iterator[RuleResult]:
                     "administrator intervenes",
                     chain=f"{op.name} on-fail={on_fail}",
                     commands=set_operation(facts, guest.resource, op.name, {"on-fail": usual}, op),
+                    is_assumed=op.name != "monitor",
                 )
 
 

@@ -175,7 +175,7 @@ def _check_node_standby(facts: Facts) -> Iterator[RuleResult]:
 def _check_cib_unread(facts: Facts) -> Iterator[RuleResult]:
     if facts.cib is None:
         return
-    for part in facts.cib.unread:
+    for part in facts.cib.unknown:
         yield Unknown(subject=part.place, message="unknown element of the CIB")
     cib = facts.cib
     for block in (*cib.property_sets, *cib.resource_default_sets, *cib.operation_default_sets):

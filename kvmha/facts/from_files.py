@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from kvmha.facts.guest_conflicts import find_conflicts
 from kvmha.facts.guest_disks import with_other_disks
+from kvmha.facts.guest_stacks import GuestStacks
 from kvmha.facts.records import (
-    ADDRESS_AGENTS,
     DRBD_AGENTS,
     FILES,
     GUEST_AGENTS,
@@ -136,20 +136,20 @@ def guest_facts(facts: Facts) -> tuple[GuestFacts, ...]:
                 sizes.setdefault(definition.path, definition.memory_mib)
             if definition.needs is not None:
                 needs.setdefault(definition.path, definition.needs)
-    followers = _resources_on_drbd(facts)
-    mounted = _guests_on_other_storage(facts)
+    handed_over = _list_handed_over(facts)
+    stacks = GuestStacks(facts)
     return tuple(
         GuestFacts(
             id=resource.id,
             resource=resource,
             memory_mib=sizes.get(definition_path(resource.params)) or _utilization_memory(resource),
             defined_memory_mib=sizes.get(definition_path(resource.params)),
-            is_on_drbd=resource.id in followers,
+            is_on_drbd=any(map(handed_over.intersection, facts.ties.list_named(resource.id))),
             needs=needs.get(definition_path(resource.params)),
             missing=_with_missing_firmware(
                 facts,
                 resource,
-                with_other_disks(facts, resource, {} if resource.id in mounted else _missing_files(facts, resource)),
+                with_other_disks(facts, resource, _without_brought(stacks, resource, _missing_files(facts, resource))),
             ),
             lock_s=max(locks.get(definition_path(resource.params), 0), facts.reported_locks.get(resource.id, 0)),
             firmware=_firmware_record(facts, resource),
@@ -187,33 +187,20 @@ def _missing_files(facts: Facts, guest: Resource) -> dict[str, tuple[str, ...]]:
     return {**reported, **seen}
 
 
+def _without_brought(
+    stacks: GuestStacks, guest: Resource, missing: dict[str, tuple[str, ...]]
+) -> dict[str, tuple[str, ...]]:
+    """Return what the nodes lack for a guest, without all that the resources below it may bring."""
+    if not missing or not stacks.may_get_files(guest.id):
+        return missing
+    definition = (definition_path(guest.params),)
+    if definition not in missing.values() or stacks.may_get_definition(guest.id):
+        return {}
+    return {node: files if files == definition else () for node, files in missing.items()}
+
+
 def _refusals(missing: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(name for name in missing if name.startswith(start_files.REFUSED))
-
-
-def _guests_on_other_storage(facts: Facts) -> set[str]:
-    """Return the resources that depend on, or are in one group with, what may bring their files to a node: a file
-    system, a volume group, a mapping. Without it, these files are not visible there.
-    """
-    if facts.cib is None:
-        return set()
-    own_agents = (*GUEST_AGENTS, *ADDRESS_AGENTS, *DRBD_AGENTS, PRIMARY_AGENT, "ocf:pacemaker:booth-site")
-    storage = {
-        resource.id
-        for resource in facts.cib.primitives()
-        if not resource.is_fence_device and resource.agent not in own_agents
-    }
-    storage |= {resource.parent for resource in facts.cib.primitives() if resource.id in storage and resource.parent}
-    sets = [*(colocation.sets for colocation in facts.cib.colocations), *(order.sets for order in facts.cib.orders)]
-    together = [{name for one in resource_set for name in one.resources} for resource_set in sets]
-    together += [
-        {colocation.resource, colocation.with_resource}
-        for colocation in facts.cib.colocations
-        if colocation.score[:1] != "-"
-    ]
-    together += [{order.first, order.then} for order in facts.cib.orders]
-    followers = {name for names in together if names & storage for name in names}
-    return followers | {resource.id for resource in facts.cib.primitives() if resource.parent in storage}
 
 
 def _utilization_memory(resource: Resource) -> int | None:
@@ -226,15 +213,10 @@ def _utilization_memory(resource: Resource) -> int | None:
     return None
 
 
-def _resources_on_drbd(facts: Facts) -> set[str]:
-    """Return the resources that have to run where a replica, or its Primary role, is."""
-    if facts.cib is None:
-        return set()
-    drbd_ids = set()
-    for resource in facts.resources((*DRBD_AGENTS, PRIMARY_AGENT)):
-        drbd_ids |= {resource.id, resource.parent}
-    drbd_ids.discard("")
-    return {colocation.resource for colocation in facts.cib.colocations if colocation.with_resource in drbd_ids}
+def _list_handed_over(facts: Facts) -> set[str]:
+    """Return the DRBD resources whose Primary role migrates with a guest; in a promotable clone it does not."""
+    resources = facts.resources((*DRBD_AGENTS, PRIMARY_AGENT))
+    return {each.id for each in resources if not facts.ties.find_outermost(each.id).is_promotable}
 
 
 def facts_from_files(

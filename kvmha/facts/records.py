@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from functools import cached_property
 
+from kvmha.facts.ties import Ties
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import add_scores, parse_score
 from kvmha.policy.disk_places import ClusterMounts, DiskRecord
@@ -17,7 +18,7 @@ from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from typing import Any
 
     from kvmha.facts.ring import Ring
@@ -122,6 +123,7 @@ class GuestFacts(Record):
     recovery_limit_s: float | None = None
     boot_s: float | None = None
     is_on_drbd: bool = False
+    """Its migration hands the Primary role of a disk over."""
     needs: GuestNeeds | None = None
     """What its definition needs from a node; None if it was not read."""
     missing: Mapping[str, tuple[str, ...]] = {}
@@ -198,6 +200,14 @@ class Facts(Record):
     """By described pool on DRBD, the ports that its disks may get."""
     ups_warnings_s: Mapping[str, float | None] = {}
     """By UPS, how long its battery lasts after its warning."""
+    try_constraints: Callable[[tuple[str, ...]], tuple[str, ...] | None] | None = None
+    """Returns the resources that the scheduler would stop or move for these further constraints, given as XML."""
+
+    @cached_property
+    def ties(self) -> Ties:
+        """What the CIB ties together; only for facts that have one."""
+        assert self.cib is not None
+        return Ties(self.cib)
 
     @property
     def node_names(self) -> tuple[str, ...]:
@@ -347,12 +357,17 @@ class Facts(Record):
 
     def allowed_nodes(self, guest: str) -> tuple[str, ...]:
         """Return the nodes that no plain constraint bans a resource from."""
-        return tuple(node for node in self.node_names if (guest, node) not in self._bans)
+        return tuple(node for node in self.node_names if not self.is_banned(guest, node))
+
+    def is_banned(self, guest: str, node: str) -> bool:
+        """Tell whether a plain constraint bans a resource, or its group, from a node."""
+        return (guest, node) in self._bans
 
     @cached_property
     def _bans(self) -> set[tuple[str, str]]:
         locations = self.cib.locations if self.cib is not None else ()
-        return {(location.resource, location.node) for location in locations if location.score == "-INFINITY"}
+        bans = (each for each in locations if each.score == "-INFINITY")
+        return {(name, ban.node) for ban in bans for name in (ban.resource, *self.ties.list_primitives(ban.resource))}
 
     def definitions_of(self, guest: Resource) -> Mapping[str, GuestDefinition]:
         """Return a guest's definition as each node has read it, by node."""

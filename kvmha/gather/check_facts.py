@@ -12,7 +12,7 @@ from kvmha.errors import UserError, cannot_read, no_such
 from kvmha.facts import LIVE, add_description, facts_from_description, facts_from_files
 from kvmha.facts.from_files import drbd_facts
 from kvmha.facts.records import definition_path
-from kvmha.gather import own_facts
+from kvmha.gather import constraint_trial, own_facts
 from kvmha.gather.cluster_source import read_applied_description, read_text_file
 from kvmha.gather.node_query import PEER_TIMEOUT_S, query_node, read_facts_file
 from kvmha.host import CommandError
@@ -142,7 +142,8 @@ def _read_saved_facts(host: Host, sources: CheckSources, nodes: tuple[NodeFacts,
         saved = cluster_report.read(host, sources.cib)
         cib = saved.cib
         conf = conf or saved.conf
-    return facts_from_files(conf=conf, cib=cib, nodes=nodes, cib_source=sources.cib or "", now=host.wall_clock())
+    facts = facts_from_files(conf=conf, cib=cib, nodes=nodes, cib_source=sources.cib or "", now=host.wall_clock())
+    return constraint_trial.with_scheduler(host, facts, cib)
 
 
 def _gather_live_facts(
@@ -169,7 +170,7 @@ def _gather_live_facts(
     nodes, now = tuple(by_node.values()), host.wall_clock()
     live = facts_from_files(conf=conf, cib=cib, nodes=nodes, agents=agents, source=LIVE, now=now)
     own_facts.try_publish(host, own, cib, live)
-    return live
+    return constraint_trial.with_scheduler(host, live, cib)
 
 
 def _query_other_node(access: NodeAccess, name: str, via: str | None) -> NodeFacts:

@@ -181,7 +181,7 @@ def build_snapshot(
         dc=next((node.name for node in cib.nodes if node.id == dc), dc),
         is_quorate=is_true(quorum_word) if quorum_word is not None else None,
         nodes=_nodes(facts, cib, status, attributes, ran, names),
-        resources=build_resources(facts, cib, status, ran, pairings, Dependencies(cib, reading, pairings, root)),
+        resources=build_resources(facts, cib, status, ran, Dependencies(cib, facts.ties, root)),
         preferences=preferences,
         pairings=pairings,
         own_constraints=read_own_constraints(cib),
@@ -200,7 +200,7 @@ def build_snapshot(
         else quorum_settings(facts.ring, {node.id: node.name for node in cib.nodes}),
         fence_paths=fence_trials.fence_paths(facts),
         fence_trials=fence_trials.recorded_trials(facts),
-        unread=(*(f"{element.place}: unknown element, ignored" for element in cib.unread), *reading.unread),
+        unread=(*(f"{element.place}: unknown element, ignored" for element in cib.unknown), *reading.unread),
     )  # fmt: skip
 
 

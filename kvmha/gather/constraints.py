@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 
 from kvmha import PROMOTION_SCORE_PREFIX
+from kvmha.facts.ties import resolve_names, split_colocation
 from kvmha.gather.own_constraints import DATED_PREFIXES
 from kvmha.policy.cluster_snapshot import ColocationScore, LocationScore, parse_score
 from kvmha.tools.pacemaker.cib import Rule
@@ -17,7 +18,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from kvmha.tools.pacemaker.cib import Cib, Colocation, Expression, Location, Resource
+    from kvmha.tools.pacemaker.cib import Cib, Expression, Location
 
     Attributes = Mapping[str, Mapping[str, str]]
 
@@ -30,9 +31,8 @@ class ConstraintReader:
         self.attributes = attributes
         """By node, permanent and transient ones together."""
         self.unread: list[str] = []
-        self.tags = {tag.id: tag.references for tag in cib.tags}
         self.names = tuple(resource.id for resource in cib.walk())
-        self.families = {resource.id: tuple(_names_inside(resource)) for resource in cib.walk()}
+        self.families = resolve_names(cib)
 
     def preferences(self) -> tuple[LocationScore, ...]:
         """Return all location constraints, for every node to which they say something."""
@@ -41,35 +41,18 @@ class ConstraintReader:
     def pairings(self) -> tuple[ColocationScore, ...]:
         """Return all colocations that choose a node; members of a set follow each other in their turn."""
         pairings = []
-        for colocation in self.cib.colocations:
-            score = self._score(colocation.id, colocation.score)
-            if score is None or colocation.is_on_any_node:
+        for pair in (pair for colocation in self.cib.colocations for pair in split_colocation(colocation)):
+            score = self._score(pair.id, pair.score)
+            if score is None or pair.is_on_any_node:
                 continue
-            for one, other in self._pairs(colocation):
-                pairings += [
-                    ColocationScore(
-                        id=colocation.id,
-                        resource=a,
-                        with_resource=b,
-                        score=score,
-                        role=colocation.role,
-                        with_role=colocation.with_role,
-                    )
-                    for a in self.resolve_name(one)
-                    for b in self.resolve_name(other)
-                ]
+            pairings += [
+                ColocationScore(
+                    id=pair.id, resource=a, with_resource=b, score=score, role=pair.role, with_role=pair.with_role
+                )
+                for a in self.resolve_name(pair.resource)
+                for b in self.resolve_name(pair.with_resource)
+            ]
         return tuple(pairings)
-
-    def _pairs(self, each: Colocation) -> Iterator[tuple[str, str]]:
-        if not each.sets:
-            yield each.resource, each.with_resource
-            return
-        for one in each.sets:
-            if one.sequential.lower() in ("", "true", "yes", "on", "1", "y"):
-                yield from ((later, earlier) for earlier, later in zip(one.resources, one.resources[1:]))
-        # The sets follow each other the other way round: the first set is placed with the second.
-        for one, other in zip(each.sets, each.sets[1:]):
-            yield from ((a, b) for a in one.resources[:1] for b in other.resources[-1:])
 
     def _location(self, each: Location) -> Iterator[LocationScore]:
         names = self._resources_of(each)
@@ -102,8 +85,7 @@ class ConstraintReader:
 
     def resolve_name(self, name: str) -> tuple[str, ...]:
         """Return the resources that a name in a constraint means: of a tag its own, and of a group or clone all."""
-        names = self.tags.get(name, (name,)) if name not in self.families else (name,)
-        return tuple(dict.fromkeys(inner for one in names for inner in self.families.get(one, (one,))))
+        return self.families.get(name, (name,))
 
     def _score(self, where: str, text: str) -> int | None:
         score = parse_score(text)
@@ -176,10 +158,3 @@ def _compare(one: str, other: str, kind: str) -> int | None:
     except ValueError:
         return None
     return (x > y) - (x < y)
-
-
-def _names_inside(resource: Resource) -> Iterator[str]:
-    """Yield the names of a resource and of all that is inside it."""
-    yield resource.id
-    for child in resource.children:
-        yield from _names_inside(child)

@@ -41,7 +41,6 @@ def build_resources(
     cib: Cib,
     shown: ClusterStatus | None,
     ran: tuple[OperationResult, ...],
-    pairings: tuple[cluster_snapshot.ColocationScore, ...],
     dependencies: Dependencies,
 ) -> tuple[cluster_snapshot.Resource, ...]:
     """Return the resources with their state; ``shown`` is how the scheduler reads it, None where it shows nothing."""
@@ -50,7 +49,7 @@ def build_resources(
         instances_by_name.setdefault(instance.name.partition(":")[0], []).append(instance)
     guests = {guest.id: guest for guest in facts.guests}
     took = durations.operation_durations(ran)
-    disks = _drbd_disks(cib, pairings)
+    disks = _drbd_disks(facts, cib)
     resources = [
         _resource(
             facts,
@@ -194,28 +193,17 @@ def _is_cloned(cib: Cib, resource: Resource) -> bool:
     return False
 
 
-def _drbd_disks(cib: Cib, pairings: tuple[cluster_snapshot.ColocationScore, ...]) -> dict[str, tuple[str, ...]]:
+def _drbd_disks(facts: Facts, cib: Cib) -> dict[str, tuple[str, ...]]:
     """Return, by resource, the DRBD resources that it has to be with, through as many steps as it takes."""
     drbd_names = {}
     for resource in cib.primitives():
         full = cib.effective(resource)
         if full.agent in (*DRBD_AGENTS, PRIMARY_AGENT) and full.params.get("drbd_resource"):
             drbd_names[resource.id] = full.params["drbd_resource"]
-    beside: dict[str, set[str]] = {}
-    for pair in pairings:
-        if pair.score > 0:
-            beside.setdefault(pair.resource, set()).add(pair.with_resource)
-    disks_by_resource = {}
-    for name in beside:
-        reached, waiting = set(), [name]
-        while waiting:
-            one = waiting.pop()
-            if one not in reached:
-                reached.add(one)
-                waiting += beside.get(one, ())
-        if disks := {drbd_names[one] for one in reached - {name} if one in drbd_names}:
-            disks_by_resource[name] = tuple(sorted(disks))
-    return disks_by_resource
+    return {
+        each.id: tuple(sorted({drbd_names[name] for name in facts.ties.list_beside(each.id) if name in drbd_names}))
+        for each in (cib.primitives() if drbd_names else ())
+    }
 
 
 def replica_scores(cib: Cib, attributes: Mapping[str, Mapping[str, str]]) -> tuple[cluster_snapshot.ReplicaScore, ...]:

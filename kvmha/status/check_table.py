@@ -1,7 +1,7 @@
 """What the rules of ``kvmha cluster check`` mean for the status.
 
-Invariant: every error of the check keeps the status from being well, and takes the predicted time from the guests that
-it concerns, unless the table says that their recovery does not depend on it. So a new rule needs no line here.
+Invariant: every error of the check keeps the status from being well, so a new rule needs no line here. A guest is
+"not protected", and loses its predicted time, only by a finding with which it would not come back.
 An error that rests on an assumption is reduced, and leaves the time.
 """
 
@@ -29,19 +29,28 @@ CHECK = "kvmha cluster check --live"
 
 WARNINGS = frozenset((
     "start-timeout", "monitor-timeout", "monitor-slow", "on-fail-idle", "cold-start", "cpu-lacking", "cpu-of-host",
-    "endless-locks",
+    "endless-locks", "tie-missing",
 ))  # fmt: skip
 """The warnings and notes that count too, as reduced: with each of them a guest may stay down, or has to
 be restarted for a maintenance."""
 
-KEEPS_TIME = frozenset((
-    # The prediction counts them itself, node by node.
-    "fencing-off", "fencing-none", "fencing-disabled", "fencing-self", "stop-all", "start-files", "definition",
-    "same-port-or-device", "guest-too-large",
-    # They do their harm at another time than after the loss of a node.
-    "stop-timeout", "migrate-timeout", "arrive-timeout", "shutdown-order", "cold-start", "conf-differs", "alert-conf",
-    "same-address", "address-of-node", "network-cut", "cpu-of-host",
+STAYS_DOWN = frozenset((
+    # The other nodes lose their quorum.
+    "quorum-provider", "two-node-missing", "device-sync-timeout", "device-inside", "device-votes", "sbd-diskless-pair",
+    "sbd-device-sync",
+    # The fencing fails, or hits another node.
+    "fencing-level-stranger", "fencing-timeout", "fencing-outlet", "fencing-same-device", "fencing-on-node",
+    "fencing-option-unit", "sbd-stonith-timeout", "sbd-watchdog-turn", "sbd-watchdog-reserve", "sbd-watchdog-unset",
+    "sbd-no-watchdog", "sbd-node-name",
+    # Nothing starts the guest.
+    "monitor-missing", "on-fail-idle", "ticket-unknown",
+    # The start fails.
+    "same-guest", "same-uuid", "same-disk", "endless-locks", "local-disk", "secret-differs", "cpu-lacking",
+    "start-timeout", "lock-timeout", "storage-untied", "drbd-handlers", "drbd-no-clone", "drbd-promoted-max",
+    "drbd-promote-time", "drbd-untied",
 ))  # fmt: skip
+"""The rules with which a guest would not come back, but for those that the prediction counts itself, node by node:
+missing fence devices, files and capacity."""
 
 SAID_BY = {
     "fencing-off": "fencing", "fencing-none": "fencing", "fencing-disabled": "fencing", "fencing-self": "fencing",
@@ -79,7 +88,7 @@ def with_findings(
     if not findings:
         points = [_make_well_point(facts, reports)]
     reasons: dict[str, str] = {}
-    for finding in (each for each in findings if each.rule not in KEEPS_TIME and not each.is_assumed):
+    for finding in (each for each in findings if each.rule in STAYS_DOWN and not each.is_assumed):
         for name in _find_concerned(finding, snapshot):
             reasons.setdefault(name, f"{NOT_PROTECTED}: the rule {finding.rule} of kvmha cluster check fails")
     return status.replace(
@@ -150,9 +159,17 @@ def _find_concerned(finding: Finding, snapshot: ClusterSnapshot) -> set[str]:
         fenced = {node.name for node in snapshot.nodes if any(device.name == subject for device in node.fencing)}
         if fenced:
             concerned.update(guest.name for guest in guests if fenced.intersection(guest.nodes))
+        elif disks := _find_disks(subject, snapshot):
+            concerned.update(guest.name for guest in guests if disks.intersection(guest.disks))
         else:
             concerned.update(guest.name for guest in guests if finding.area != "drbd" or guest.disks)
     return concerned
+
+
+def _find_disks(subject: str, snapshot: ClusterSnapshot) -> set[str]:
+    """Return the DRBD resources that a subject means: by DRBD's name, or that of a replica or its clone."""
+    names = {each.name for each in snapshot.resources if subject in (each.name, each.parent)}
+    return {each.disk for each in snapshot.replicas if each.resource in names or subject == f"DRBD {each.disk}"}
 
 
 def _without_time(guest: GuestProtection, reason: str) -> GuestProtection:

@@ -12,7 +12,7 @@ from kvmha import HELD_ROLE_PREFIX
 from kvmha.changes import lost_configurations
 from kvmha.errors import UserError
 from kvmha.facts.records import GUEST_AGENTS
-from kvmha.gather import cluster_source, node_report
+from kvmha.gather import cluster_source, constraint_trial, node_report
 from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.gather.node_domains import NodeDomains
 from kvmha.host import CommandError
@@ -258,7 +258,8 @@ def _with_check(
     host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, source: Source, reports: dict[str, NodeReport]
 ) -> ProtectionStatus:
     assert source.read_facts is not None, "cluster_source.load sets it"
-    facts, reported = source.read_facts(source.document.root), None
+    facts = constraint_trial.with_scheduler(host, source.read_facts(source.document.root), source.text)
+    reported = None
     if source.status is not None:
         now = host.wall_clock()
         ages_s = {node: now - reports[node].at if node in reports else None for node in _list_online(source)}

@@ -20,6 +20,15 @@ from kvmha.host import Host
 from kvmha.tools.pacemaker import cib as cib_tools
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import editor
+from tests.contract.test_layouts import (
+    LAYOUTS,
+    find_alarms,
+    list_mistakes,
+    make_mistake,
+    read_facts,
+    report_nodes,
+    settled,
+)
 from tests.unit.check import breaks_fencing, breaks_ring, breaks_rooms, breaks_workload, examples
 from tests.unit.check.breaks_fencing import option, prop
 from tests.unit.check.breaks_workload import cib, monitor
@@ -161,3 +170,34 @@ def shape(node: ast.AST) -> str:
     if isinstance(node, ast.JoinedStr):
         return "".join(re.escape(part.value) if isinstance(part, ast.Constant) else ".*" for part in node.values)
     return ""
+
+
+def run_remedies(pcs, cib, findings, folder):
+    """Return a CIB after the commands of these findings, which must have stopped and moved nothing."""
+    path = folder / "cib.xml"
+    path.write_text(cib)
+    for command in dict.fromkeys(command for each in findings for command in each.commands):
+        HOST.run(str(pcs), "-f", str(path), *shlex.split(command)[1:], timeout=120)
+    assert not crm_simulate.adds_disruptions(HOST, cib, crm_simulate.simulate(HOST, path.read_text()))
+    return path.read_text()
+
+
+@pytest.mark.parametrize(("name", "constraint", "how"), list(list_mistakes()))
+def test_the_remedy_of_a_missing_tie_mends_it_and_stops_nothing(name, constraint, how, warm_pcs, tmp_path):
+    cib = make_mistake(settled(name), constraint, how)
+    mended = run_remedies(warm_pcs, cib, find_alarms(cib, report_nodes(name)), tmp_path)
+    assert find_alarms(mended, report_nodes(name)) == []
+
+
+@pytest.mark.parametrize("name", LAYOUTS)
+def test_no_remedy_stops_anything_in_a_healthy_layout(name, warm_pcs, tmp_path):
+    findings = check.check(read_facts(settled(name), report_nodes(name))).findings
+    mended = run_remedies(warm_pcs, settled(name), findings, tmp_path)
+    assert [each.rule for each in check.check(read_facts(mended, report_nodes(name))).findings if each.commands] == []
+
+
+def test_an_order_of_the_starts_alone_lacks_that_of_the_stops(warm_pcs, tmp_path):
+    cib = settled("drbd-ping").replace('id="vm1-after-ms-r1"', 'id="vm1-after-ms-r1" symmetrical="false"')
+    (finding,) = find_alarms(cib, ())
+    assert finding.commands == ("pcs constraint order stop vm1 then demote ms-r1",)
+    assert find_alarms(run_remedies(warm_pcs, cib, [finding], tmp_path), ()) == []

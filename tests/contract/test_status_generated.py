@@ -33,15 +33,15 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that
 
 MISTAKES = {
     "fencing-timeout": (lambda cluster, _guest: cluster.property("stonith-timeout", "1s"), GUESTS),
-    "startup-fencing": (lambda cluster, _guest: cluster.property("startup-fencing", "false"), GUESTS),
-    "no-quorum-ignore": (lambda cluster, _guest: cluster.property("no-quorum-policy", "ignore"), GUESTS),
-    "no-probes": (lambda cluster, _guest: cluster.property("enable-startup-probes", "false"), GUESTS),
-    "dc-deadtime": (lambda cluster, _guest: cluster.property("dc-deadtime", "1s"), GUESTS),
-    "guest-requires": (lambda cluster, guest: cluster.meta(guest, "requires", "nothing"), ("web1",)),
+    "startup-fencing": (lambda cluster, _guest: cluster.property("startup-fencing", "false"), ()),
+    "no-quorum-ignore": (lambda cluster, _guest: cluster.property("no-quorum-policy", "ignore"), ()),
+    "no-probes": (lambda cluster, _guest: cluster.property("enable-startup-probes", "false"), ()),
+    "dc-deadtime": (lambda cluster, _guest: cluster.property("dc-deadtime", "1s"), ()),
+    "guest-requires": (lambda cluster, guest: cluster.meta(guest, "requires", "nothing"), ()),
     "monitor-missing": (lambda cluster, guest: cluster.operation(guest, "monitor", enabled="false"), ("web1",)),
     "start-timeout": (lambda cluster, guest: cluster.operation(guest, "start", timeout="1s"), ("web1",)),
     "on-fail-idle": (lambda cluster, guest: cluster.operation(guest, "monitor", on_fail="ignore"), ("web1",)),
-    "stop-on-fail": (lambda cluster, guest: cluster.operation(guest, "stop", on_fail="ignore"), ("web1",)),
+    "stop-on-fail": (lambda cluster, guest: cluster.operation(guest, "stop", on_fail="ignore"), ()),
     "stop-timeout": (lambda cluster, guest: cluster.operation(guest, "stop", timeout="5s"), ()),
 }
 """By the rule that finds it, what the scheduler overlooks, and who is unprotected if it is done to web1."""

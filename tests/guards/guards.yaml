@@ -950,7 +950,7 @@ status-check-errors:
 status-check-time:
   harm: a recovery time is predicted that an error of the check makes void
   file: status/check_table.py
-  text: 'if each.rule not in KEEPS_TIME'
+  text: 'if each.rule in STAYS_DOWN'
   instead: 'if False'
   tests:
     - sim/test_status.py::test_an_error_of_the_check_is_in_status_rto_and_the_metrics

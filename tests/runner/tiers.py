@@ -18,6 +18,8 @@ PUSHED_DOWN = (
     "tests/contract/test_command_imports.py::test_the_help_of_a_verb_does_not_load_what_the_verb_works_with",
     "tests/contract/test_earlier_releases.py::test_no_parameter_restarts_for_a_word_that_yaml_takes_for_a_boolean",
     "tests/contract/test_earlier_releases.py::test_unusual_values_restart_nothing",
+    "tests/contract/test_layouts.py::test_a_healthy_layout_raises_no_alarm",
+    "tests/contract/test_layouts.py::test_a_tie_is_missed_exactly_where_the_scheduler_lacks_it",
     "tests/contract/test_quorum.py::test_every_partition_is_judged_as_votequorum_judges_it",
     "tests/contract/test_quorum.py::test_nodes_that_boot_into_parts_are_judged_as_votequorum_judges_them",
     "tests/contract/test_recorded_metrics.py::test_the_alert_rules_fire_when_they_should",

@@ -72,9 +72,10 @@ def test_an_error_of_the_check_is_in_status_rto_and_the_metrics():
     world = clusters.three_nodes()
     run(world, "n1", "crm_attribute", "--type", "crm_config", "--name", "startup-fencing", "--update", "false")
     status = Status(world)
-    assert (status.levels, status.protected) == ({("check", "bad")}, set())
+    assert (status.levels, status.protected) == ({("check", "bad")}, {"web1", "db1"})
     assert status.amiss[0]["remedy"] == "pcs property set startup-fencing=true"
-    assert "web1: not protected: the rule startup-fencing" in world.kvmha("n1", "rto").out
+    with_timeout(world, "start=1s")
+    assert "web1: not protected: the rule lock-timeout" in world.kvmha("n1", "rto").out
     assert 'kvmha_check_failed{rule="startup-fencing"} 1.0' in world.kvmha("n1", "metrics").out
 
 
@@ -142,7 +143,7 @@ def test_a_monitor_that_cannot_work_is_not_well(place, value, rule):
     world.nodes["n1"].files.put("/root/cib.xml", cib.format_tree(root))
     values = json.loads(world.kvmha("n1", "status --json --cib /root/cib.xml", rc=1).out)
     assert values["failed_rules"] == [rule]
-    assert [guest["name"] for guest in values["guests"] if guest["usual_s"] is None] == ["web1"]
+    assert [guest["name"] for guest in values["guests"] if guest["usual_s"] is None] == []
 
 
 def test_the_status_of_a_saved_cluster_says_what_is_not_checked():

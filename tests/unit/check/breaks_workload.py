@@ -18,6 +18,14 @@ TRANSPORT = '"web1-transport" name="migration_transport" value="tls"'
 GENTLE = (TRANSPORT, f'{TRANSPORT}/> <nvpair id="web1-schedule" name="migration_schedule" value="gentle"')
 """A schedule that never slows the guest down."""
 
+MOUNT = (
+    '<primitive id="mount" class="ocf" provider="heartbeat" type="Filesystem"><instance_attributes id="mount-p">'
+    '<nvpair id="mount-d" name="directory" value="/etc/kvmha"/></instance_attributes></primitive>'
+)
+START_REPLICA = '<op id="drbd-r1-start"'
+PROMOTE_REPLICA = '<op id="promote" name="promote" interval="0s" timeout="90s"/>'
+PROMOTABLE = Change(cib=(('name="interleave"', 'name="promotable"'), (START_REPLICA, PROMOTE_REPLICA + START_REPLICA)))
+
 
 def operation(guest, name, text):
     """Change an operation of a guest: what stands behind its name."""
@@ -504,6 +512,14 @@ BREAKS = {
     "drbd-promote-time": ("drbd", promote_within(20), promote_within(21), ("drbd-convert",)),
     "drbd-convert": ("drbd", promote_within(100), None, ()),
     "drbd-hook": ("drbd", fields(has_libvirt_hook=False), fields(has_libvirt_hook=None), ()),
+    "storage-untied": ("three", cib("</resources>", f"{MOUNT}</resources>"), None, ()),
+    "tie-missing": ("three", cib("</resources>", f'<clone id="mounts">{MOUNT}</clone></resources>'), None, ()),
+    "drbd-split-writes": (
+        "drbd",
+        PROMOTABLE.replace(drbd=(("resource-and-stonith", "resource-only"),)),
+        PROMOTABLE,
+        (),
+    ),
     "drbd-untied": (
         "drbd",
         cib('first-action="stop" then="drbd-r1-clone"', 'first-action="stop" then="web2"'),

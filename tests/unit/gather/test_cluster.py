@@ -7,6 +7,7 @@ from xml.sax.saxutils import quoteattr
 import pytest
 
 from kvmha.facts import facts_from_files
+from kvmha.facts.ties import Ties
 from kvmha.gather.cluster import FactsCache, build_snapshot
 from kvmha.gather.constraints import ConstraintReader, expression_holds
 from kvmha.gather.dependencies import Dependencies
@@ -323,7 +324,7 @@ def test_the_members_of_a_colocated_set_follow_each_other():
 def test_a_colocation_with_any_node_is_a_requirement_and_chooses_no_node():
     found = reading('<rsc_colocation id="c" rsc="web1" with-rsc="a" score="INFINITY" node-attribute="#kind"/>')
     assert found.pairings() == ()
-    assert Dependencies(found.cib, found, (), cib.parse_tree(CIB)).requires("web1", promoted=False) == ("a",)
+    assert Dependencies(found.cib, Ties(found.cib), cib.parse_tree(CIB)).requires("web1", promoted=False) == ("a",)
 
 
 @pytest.mark.parametrize(

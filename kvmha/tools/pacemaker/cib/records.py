@@ -257,6 +257,11 @@ class Cib(Record):
     tags: tuple[Tag, ...]
     unread: tuple[Unread, ...]
 
+    @property
+    def unknown(self) -> tuple[Unread, ...]:
+        """The unread parts that may change what the scheduler does; ACLs do not."""
+        return tuple(part for part in self.unread if part.place != "acls")
+
     def walk(self) -> Iterator[Resource]:
         """Yield all resources, parents before their children, without templates."""
         waiting = list(reversed(self.resources))
