@@ -62,7 +62,7 @@ TESTS = {
     "kvmha/tools/restic/": "backups/* unit/backup/store",
     "kvmha/trace/": "contract/trouble_tools sim/debug",
     "kvmha/update/": "unit/update/report_page lab/update",
-    "kvmha/watch/": "lab/cluster_watch lab/ordinary_work lab/silence lab/balance lab/drbd/full_pool",
+    "kvmha/watch/": "lab/cluster_watch lab/outdated* lab/ordinary_work lab/silence lab/balance lab/drbd/full_pool",
     "kvmha/whatif/": "lab/whatif lab/scheduler/*",
     "agents/": "lab/acceptance",
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover lab/rendered_scripts",
