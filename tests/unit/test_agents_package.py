@@ -12,7 +12,7 @@ import pytest
 import agents_package
 from agents_package import CHECKOUT
 
-FOLDERS = {"resources", "ocf", "alert", "nodes", "storage", "firmware", "tools", "policy"}
+FOLDERS = {"resources", "ocf", "alert", "nodes", "storage", "firmware", "tools", "policy", "trace"}
 LIBRARIES = {"libvirt", "libvirt_qemu", "lxml"}
 
 MAX_LINES = 42_000
@@ -27,7 +27,7 @@ OUTSIDE = {
 
 STARTED = re.compile(
     r"/usr/lib/kvmha/[\w-]+|/usr/bin/kvmha|kvmha[\w-]*\.(?:service|timer|path|slice)"
-    r'|(?<=")kvmha(?=",\s+["*][a-z])'
+    r'|(?<=")(?<!in \(")kvmha(?=",\s+["*][a-z])'
 )
 
 IMPORTS_BY_NAME = {

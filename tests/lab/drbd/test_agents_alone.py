@@ -68,6 +68,7 @@ def list_commands(checkout, plan):
     ]
     return [
         *fencing,
+        "pcs property set load-threshold=1000%",
         "pcs resource defaults update resource-stickiness=100",
         *PCS_COMMAND.findall(text),
         "pcs constraint colocation add vip with Promoted drbd-r0-clone",
