@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import base64
 import dataclasses
+import io
 import json
 import re
+import urllib.request
 
 import pytest
 
@@ -14,7 +16,7 @@ from kvmha.trace import LINE
 from tests.sim import clusters, driver
 from tests.sim.guest_stories import FILE, rewrite
 from tests.sim.guests import END, STOP
-from tests.sim.verbs import alerts, find_cases
+from tests.sim.verbs import alerts, find_cases, images
 from tests.sim.verbs.cluster import DESCRIPTION, edit_description
 from tests.sim.verbs.guests import IMAGE, NEW, find_qemu, with_files
 
@@ -120,8 +122,33 @@ def test_no_login_of_a_guest_and_no_user_data_appears():
     assert trace(world, f"guest import ssh://root:{MARK}@n2/101", rc=2)
 
 
-def test_no_recipient_of_alerts_appears():
+@pytest.fixture
+def urls(monkeypatch):
+    """Answer each request of the web with an image, and return the URLs that were asked for."""
+    asked = []
+
+    def answer(_opener, request, timeout):
+        asked.append(request.full_url)
+        body = io.BytesIO(images.CONTENT)
+        body.length = len(images.CONTENT)
+        return body
+
+    monkeypatch.setattr(urllib.request.OpenerDirector, "open", answer)
+    return asked
+
+
+def test_no_login_of_a_download_appears(urls):
+    world = clusters.empty_nodes()
+    shown = trace(world, f"image add https://me:{MARK}@images.invalid/win.iso?signature={MARK}")
+    assert has_call(shown, "n2", "ssh: kvmha image at-node --fetch")
+    assert MARK in urls[0]
+    assert images.has_images(images.CONTENT)(world)
+
+
+def test_no_recipient_of_alerts_appears(urls):
     world = alerts.with_held_back()
-    world.nodes["n1"].files.put("/etc/kvmha/alert.conf", f"mail {MARK}@example.org\n")
+    recipients = f"mail {MARK}@example.org\nwebhook https://chat.invalid/{MARK}\n"
+    world.nodes["n1"].files.put("/etc/kvmha/alert.conf", recipients)
     assert has_call(trace(world, "alerts --tell"), "n1", "sendmail")
     assert MARK.encode() in world.nodes["n1"].files.read(alerts.MAILBOX)
+    assert MARK in urls[0]
