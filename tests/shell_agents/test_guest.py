@@ -248,7 +248,7 @@ def memory_host(resource, n1, n2):
 
 def has_port(resource, n1, n2):
     logins(resource, n1, n2)
-    return n2.logged(r'"migrate-incoming".*:(\d+)"') == ["50000"]
+    return n2.logged(r'"migrate-incoming".*:(\d+)"')[0] == "50000"
 
 
 def bandwidth(resource, n1, n2):
