@@ -128,6 +128,8 @@ class Replica(Record):
     """Its home has it as its own, too."""
     copied_at: float = 0.0
     """When its home last had the newest of its backups from this site."""
+    switch_failure: str = ""
+    """Why the last try has left its switch, or its way back, unfinished."""
 
 
 class Pull(Record):

@@ -11,7 +11,7 @@ from kvmha.policy.formats import format_bytes, format_count
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss
 from kvmha.record import Record
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import advise, join, with_condition, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -262,7 +262,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         return status
     if replica.state != REPLICA:
         said = "returning" if replica.state == RETURNING else "switching"
-        problem = with_remedy("its switch is not finished", site_switch.format_continuation(replica) + " continues")
+        problem = _describe_unfinished(replica)
         status = status.replace(said=said, is_switching=True, level=REDUCED, problems=(problem,))
         may_be_at_home = replica.state == TAKING or replica.stage in site_switch.GIVEN_UP
         return _judge_failed_switch(status, replica, pull, now, load) if may_be_at_home else status
@@ -296,6 +296,14 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
     )
     problems = sorted(_find_problems(status, pull), key=lambda problem: problem[0] != BAD)
     return status.replace(level=problems[0][0] if problems else WELL, problems=tuple(text for _, text in problems))
+
+
+def _describe_unfinished(replica: Replica) -> str:
+    problem = "its switch is not finished"
+    remedy = site_switch.format_continuation(replica) + " continues"
+    if not replica.switch_failure:
+        return with_remedy(problem, remedy)
+    return with_remedy(f"{problem}: {replica.switch_failure}", with_condition("when that is solved:", remedy))
 
 
 def _judge_gone(status: ReplicaStatus) -> ReplicaStatus:

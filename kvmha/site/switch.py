@@ -13,7 +13,7 @@ from kvmha.policy import site_switch
 from kvmha.policy.claims import CONTROL
 from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
-from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE
+from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE, clean_text
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_done, is_same_time, name_taken
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
@@ -168,12 +168,29 @@ def hold(standby: Standby, guest: str) -> contextlib.AbstractContextManager[None
     return standby.hold(guest, CONTROL, wait_s=HOLD_WAIT_S)
 
 
+@contextlib.contextmanager
+def record_failure(standby: Standby, guest: str) -> Iterator[Replica]:
+    """Yield a held replica for a try of its switch. An error that leaves the switch unfinished is kept for status."""
+    replica = standby.find(guest)
+    if replica.switch_failure:
+        replica = standby.update(guest, switch_failure="")
+    try:
+        yield replica
+    except (UserError, CommandError) as error:
+        with contextlib.suppress(UserError, CommandError, OSError):
+            replica = standby.find(guest)
+            if replica.state != REPLICA and not is_done(replica):
+                reason = str(error).partition("\n")[0].removeprefix(f"{guest}: ")
+                standby.update(guest, switch_failure=clean_text(reason))
+        raise
+
+
 def switch_guest(
     standby: Standby, link: Link, guest: str, *, wait_s: float, points: EarlierPoints | None = None
 ) -> Arrival:
     """Move a guest to this site, or complete that. Raises UserError, CommandError."""
-    with hold(standby, guest):
-        replica, stopped_at = standby.find(guest), None
+    with hold(standby, guest), record_failure(standby, guest) as replica:
+        stopped_at = None
         _refuse_given_up(replica)
         points = points or EarlierPoints(standby)
         replica = points.record(replica)
@@ -271,4 +288,4 @@ def welcome(standby: Standby, replica: Replica, stored: StoredGuest, wait_s: flo
 def record_served(standby: Standby, result: Arrival) -> None:
     """Record a switch as complete, if nothing has failed."""
     if not result.error and not result.hook_error:
-        standby.update(result.guest, stage=SERVED, alerted_turn=0)
+        standby.update(result.guest, stage=SERVED, alerted_turn=0, switch_failure="")

@@ -136,8 +136,8 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
 
     Without ``keep`` its data here win, unless the home has taken it back.
     """
-    with switch.hold(standby, guest):
-        replica, stopped_at = standby.find(guest), None
+    with switch.hold(standby, guest), switch.record_failure(standby, guest) as replica:
+        stopped_at = None
         if replica.state == REPLICA:
             return Arrival(guest=guest)
         if replica.stage in GIVEN_UP and _has_run_again(standby, replica):

@@ -331,10 +331,17 @@ def test_no_guest_is_stopped_for_a_way_back_to_a_home_that_has_removed_it():
 
 def test_no_guest_is_stopped_for_a_way_back_that_its_home_cannot_fetch():
     world = switched()
-    edit_description(world, "n1", f"nas-b:{sites.FOLDERS[STANDBY]}", f"nas-a:{sites.FOLDERS[HOME]}")
+    right = f"nas-b:{sites.FOLDERS[STANDBY]}"
+    wrong = f"nas-a:{sites.FOLDERS[HOME]}"
+    edit_description(world, "n1", right, wrong)
     qemu = find_qemu(world, "web1")
     assert "is neither in the repository there nor in" in world.kvmha("b1", BACK, rc=1).err
     assert invariants.find_qemus(world) == [qemu]
+    assert "is neither in the repository" in world.kvmha("b2", "site status --json", rc=1).out
+    edit_description(world, "n1", wrong, right)
+    world.guests.allow("web1", END, STOP)
+    expect(world, "b1", BACK)
+    assert not sites.read_replicas(world)["web1"].switch_failure
 
 
 def test_a_guest_that_is_started_at_the_standby_on_its_way_back_is_not_started_at_home():

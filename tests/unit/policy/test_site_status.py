@@ -47,6 +47,7 @@ def judge(*replicas, pull=PULL, settings=SETTINGS):
         ({"rehearsal": Rehearsal(at=NOW - 91 * DAY, state="answers")}, "reduced", "its rehearsal is overdue"),
         ({"rehearsal": Rehearsal(at=NOW, state="failed", said="no disk")}, "bad", "its rehearsal failed: no disk"),
         ({"rehearsal": Rehearsal(at=NOW, state="unknown")}, "well", "oldest rehearsal: just now"),
+        ({"state": "taking", "switch_failure": "is paused"}, "reduced", "is paused (when that is solved: kvmha site"),
         ({"state": "taking"}, "reduced", "(kvmha site switch web1 continues)"),
         ({"state": "taking", "is_after_loss": True}, "reduced", "(kvmha site switch web1 --lost continues)"),
         ({"state": "returning", "is_after_loss": True}, "reduced", "(kvmha site back web1 continues)"),
