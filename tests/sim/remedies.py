@@ -60,7 +60,7 @@ counts = Counter()
 
 
 class HiddenFaultError(Exception):
-    """A drain was accepted, and has then met a firewall that status cannot see."""
+    """A remedy was accepted, and has then met a fault that no message could foresee."""
 
 
 def check_status(world, *, is_whole, may_have_flaws=False):
@@ -118,8 +118,8 @@ def _try(world, follow):
         except Violation as violation:
             message = str(violation).removeprefix(f"{INVARIANT}: ")
             return counts, f"{message}\n{world.story(min(len(world.events) - begun, 30))}"
-        except HiddenFaultError:
-            counts["stopped by a firewall"] += 1
+        except HiddenFaultError as fault:
+            counts[f"stopped by {fault}"] += 1
         except NotPlayed as lack:
             counts[f"not played: {str(lack)[:80]}"] += 1
         return counts, ""
@@ -163,6 +163,7 @@ def type_remedy(world, remedy, printed_on):
     if not world.nodes[node].is_up:
         raise Violation(INVARIANT, f"{line}: {node} is off")
     world.note(line)
+    is_split = any(each.is_up and each.is_cut_off for each in world.nodes.values())
     process = world.start(node, *remedy.words)
     process.has_terminal = True
     done = world.finish(process)
@@ -170,7 +171,10 @@ def type_remedy(world, remedy, printed_on):
     counts["typed"] += 1
     has_firewall = any(each.part(Firewall).rejects_migrations for each in world.nodes.values())
     if done.rc == 1 and has_firewall and remedy.words[:2] == ("kvmha", "drain"):
-        raise HiddenFaultError
+        raise HiddenFaultError("a firewall")
+    if done.rc < 0 and is_split and not world.nodes[node].is_up:
+        # Bystanders judges whether this host may be fenced.
+        raise HiddenFaultError("the fencing after a split")
     if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
         # Quorum is back, and the guest rightly waits for the rest of its adoption.
         return done
