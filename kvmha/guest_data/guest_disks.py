@@ -18,6 +18,7 @@ from kvmha.guest_data.live_cluster import find_params, read_definition
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.operations import guest_watch
+from kvmha.policy import stopped_resources
 from kvmha.pools import held_disks
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
@@ -135,7 +136,8 @@ def stop_error(snapshot: ClusterSnapshot, guest: str) -> str:
     """Return why the cluster may run a guest, or start it; nothing if it keeps it stopped."""
     resource = snapshot.resource(guest)
     if resource is not None and resource.is_wanted:
-        return with_remedy("has to be stopped", advise(f"kvmha guest stop {guest}"))
+        condition = stopped_resources.AFTER_DELAY if stopped_resources.is_start_delayed(snapshot) else ""
+        return with_remedy("has to be stopped", advise(f"kvmha guest stop {guest}", condition=condition))
     return guest_watch.obstacle(snapshot, guest)
 
 

@@ -146,11 +146,10 @@ class ColdStart:
         is_refused = bool(losses) and not (accepts_loss or is_partial)
         quoted = self._quote_losses(losses, left_equal, named) if is_refused or self._is_dry_run else ()
         if is_refused:
-            self._report(
-                f"{'would not start' if self._is_dry_run else 'not started'}, and nothing was changed (bring "
-                f"{', '.join(named)} back, or run {cold_start.without_command(named)} --accept-loss; "
-                "with --partial instead, only the guests on other disks start)"
-            )
+            problem = f"{'would not start' if self._is_dry_run else 'not started'}, and nothing was changed"
+            command = f"{cold_start.without_command(named)} --accept-loss"
+            remedy = advise(command, condition=f"bring {', '.join(named)} back, or run")
+            self._report(with_remedy(problem, remedy, "with --partial instead, only the guests on other disks start"))
             return StartResult(without=tuple(named), may_be_lost=quoted, refused=True)
         self._start_corosync()
         self._refuse_members(named)
@@ -195,7 +194,16 @@ class ColdStart:
             report=self._report,
         ) if self._query_status() is not None else ()  # fmt: skip
         stopped = result.stopped if self._is_dry_run else self._start_guests()
+        if stopped:
+            self._report_standby()
         return result.replace(without=tuple(named), may_be_lost=losses, stopped=stopped)
+
+    def _report_standby(self) -> None:
+        status = self._query_status()
+        for node in status.nodes if status is not None else ():
+            if node.is_online and node.is_standby:
+                remedy = advise(f"kvmha undrain {node.name}", "lets guests start there")
+                self._report(with_remedy(f"{node.name}: is in standby", remedy))
 
     # ------------------------------------------------------------------- nodes
 

@@ -19,6 +19,8 @@ from tests.sim import invariants, recovery
 from tests.sim.forks import call_in_fork
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.programs import NotPlayed
+from tests.sim.tools.drbd import Drbd
+from tests.sim.tools.drbd_replica import UP_TO_DATE
 from tests.sim.tools.firewall import Firewall
 from tests.sim.tools.images import NFS_LEASE_S
 from tests.sim.tools.pacemaker import Pacemaker
@@ -60,7 +62,7 @@ counts = Counter()
 
 
 class HiddenFaultError(Exception):
-    """A remedy was accepted, and has then met a fault that no message could foresee."""
+    """A remedy was accepted, and has then met what status cannot see."""
 
 
 def check_status(world, *, is_whole, may_have_flaws=False):
@@ -178,9 +180,19 @@ def type_remedy(world, remedy, printed_on):
     if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
         # Quorum is back, and the guest rightly waits for the rest of its adoption.
         return done
+    if done.rc == 1 and "--without" in remedy.words and (further := remedies_of(done.out)):
+        if not further[0].condition:
+            # It has done its part, and names what is left.
+            return type_remedy(world, further[0], node)
+        if "--accept-loss" in further[0].words and not _has_current_replicas(world.nodes[node]):
+            raise HiddenFaultError("a loss that only a person may accept")
     if done.rc == REFUSED or (done.rc and not _only_shows(remedy)):
         raise Violation(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
     return done
+
+
+def _has_current_replicas(node):
+    return {replica.disk for replica in node.part(Drbd).replicas.values()} == {UP_TO_DATE}
 
 
 def _has_element(world, path):

@@ -114,3 +114,12 @@ def test_an_interrupted_move_is_not_to_go_on_without_the_replication_link():
     world.cut_path("drbd")
     assert "is unfinished" in world.kvmha("n1", "disk move web1 vda slow", rc=1).err
     remedies.check_status(world, is_whole=False)
+
+
+def test_a_start_without_the_others_names_the_standby_of_the_last_host():
+    world = clusters.three_nodes()
+    world.kvmha("n1", "drain n3", rc=0)
+    faults.inject(world, faults.QUORUM, world.nodes["n3"])
+    world.settle()
+    remedies.type_first(world, "n3", "nodes")
+    assert invariants.find_places(world) == {"web1": "n3", "db1": "n3"}

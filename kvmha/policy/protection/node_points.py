@@ -6,6 +6,7 @@ from kvmha.policy import (
     cold_start,
     failover,
     quorum,
+    stopped_resources,
     survivor,
 )
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
@@ -18,7 +19,7 @@ from kvmha.policy.protection.records import (
     ProtectionPoint,
     format_first_three,
 )
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import advise, join, with_condition, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -69,6 +70,8 @@ def judge_nodes(snapshot: ClusterSnapshot) -> ProtectionPoint:
         # Until its update is done, its standby stays, also while it is offline; unless no other node can run guests.
         is_updated = node.name == snapshot.updated_node and node.is_standby and not node.is_unclean and is_any_usable
         remedies += [NODE_REMEDIES["being updated" if is_updated else state].format(node=node.name)] if state else []
+        if state == "in standby" and not is_updated and stopped_resources.is_start_delayed(snapshot):
+            remedies[-1] = with_condition(stopped_resources.AFTER_DELAY, remedies[-1])
     if not problems:
         return ProtectionPoint(name="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
     level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED

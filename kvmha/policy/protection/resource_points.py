@@ -158,10 +158,20 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
             return advise(f"kvmha migrate {name} --cold", "restarts it elsewhere", condition=condition)
     elif is_watched and not is_blocked and (is_device or any(each.operation == "start" for each in failures)):
         condition = "kvmha tries again when the cause is over; if not:"
+    elif _is_moving(snapshot, name):
+        condition = "when its migration has ended:"
     else:
         condition = stopped_resources.AFTER_DELAY if stopped_resources.is_start_delayed(snapshot) else ""
     remedy = advise(command, "(it only clears the failure)", condition=condition)
     return remedy if condition else "then " + remedy
+
+
+def _is_moving(snapshot: ClusterSnapshot, name: str) -> bool:
+    resource = snapshot.resource(name)
+    if resource is not None and resource.pending and (resource.pending == "Migrating" or len(resource.nodes) > 1):
+        return True
+    moves = (each for each in snapshot.own_constraints if each.kind == own_constraints.MOVE)
+    return any(each.resource == name and not each.is_over(snapshot.at) for each in moves)
 
 
 def _describe_failure(failure: FailedOperation) -> str:

@@ -361,3 +361,18 @@ def test_only_a_pause_on_purpose_is_no_fault(rc, reason, level, commands):
 def test_a_guest_that_is_about_to_start_is_no_fault(starting, level):
     snapshot = WHOLE.replace(resources=(*FENCES, WEB1.replace(nodes=())))
     assert find_point(snapshot, "resources", starting=starting).level == level
+
+
+def test_the_failure_of_a_guest_that_migrates_is_cleared_afterwards():
+    failure = FailedOperation(resource="web1", node="n1", operation="monitor", rc=7)
+    snapshot = WHOLE.replace(resources=(*FENCES, WEB1.replace(pending="Migrating")), failures=(failure,))
+    (point,) = (each for each in protection.judge_protection(snapshot, now=NOW).points if each.name == "actions")
+    assert "when its migration has ended: kvmha guest start web1" in point.remedy
+
+
+def test_a_standby_is_ended_after_the_fencing_of_a_lost_node():
+    first, second, *others = WHOLE.nodes
+    nodes = (first.replace(is_standby=True), second.replace(is_online=False, is_unclean=True), *others)
+    points = protection.judge_protection(WHOLE.replace(nodes=nodes), now=NOW).points
+    (point,) = (each for each in points if each.name == "nodes")
+    assert "when all nodes are back or fenced: kvmha undrain n1" in point.remedy
