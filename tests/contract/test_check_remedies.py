@@ -194,8 +194,9 @@ def test_no_remedy_stops_anything_in_a_healthy_layout(name, warm_pcs, tmp_path):
     findings = check.check(read_facts(settled(name), report_nodes(name))).findings
     mended = run_remedies(warm_pcs, settled(name), findings, tmp_path)
     left = check.check(read_facts(mended, report_nodes(name))).findings
-    # This note is about corosync.conf, and applies only once transition-delay is set.
-    assert [each.rule for each in left if each.commands] == ["token-rests"]
+    # One remedy may lead to the next: a second guest that migrates calls for migration-limit.
+    assert {each.rule for each in left}.isdisjoint(each.rule for each in findings if each.commands)
+    assert [each.rule for each in left if each.severity == check.ERROR] == []
 
 
 def test_an_order_of_the_starts_alone_lacks_that_of_the_stops(warm_pcs, tmp_path):
