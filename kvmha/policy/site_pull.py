@@ -58,6 +58,11 @@ def format_same_uuid(old: str, new: str) -> str:
     return f"not pulled: the site replica {old} has the same UUID, and has not been renamed to {new}"
 
 
+def format_pull_condition(replica: Replica) -> str:
+    """Return the condition of a pull as a remedy; nothing unless the last one has failed."""
+    return f"its pull fails: {replica.failure}; when that is solved:" if replica.failure else ""
+
+
 def format_rename_remedy(replica: Replica, holder: Replica | None, *, is_holder_renamed: bool) -> str:
     """Return what lets a replica get its guest's new name; ``holder`` is the replica that has that name."""
     for each in filter(None, (replica, holder)):

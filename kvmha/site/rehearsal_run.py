@@ -17,6 +17,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.operations.frame import operate
 from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
+from kvmha.policy.site_pull import format_pull_condition
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
@@ -120,11 +121,10 @@ def _find_obstacle(replica: Replica) -> str:
             "it is switched to this site, or on its way",
             advise(f"kvmha backup prove {replica.guest}", "tests a guest's backup"),
         )
-    return (
-        ""
-        if replica.backup or replica.next_backup
-        else with_remedy("its site replica has no data yet", advise("kvmha site pull", "fetches them"))
-    )
+    if replica.backup or replica.next_backup:
+        return ""
+    remedy = advise("kvmha site pull", "fetches them", condition=format_pull_condition(replica))
+    return with_remedy("its site replica has no data yet", remedy)
 
 
 def _find_lack(replica: Replica, points: EarlierPoints) -> str:

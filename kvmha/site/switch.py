@@ -14,6 +14,7 @@ from kvmha.policy.claims import CONTROL
 from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE, clean_text
+from kvmha.policy.site_pull import format_pull_condition
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_done, is_same_time, name_taken
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.repositories.stored_guest import read_priority, sort_for_arrival
@@ -65,7 +66,7 @@ def read_whole(standby: Standby, replica: Replica) -> StoredGuest:
     if not replica.backup:
         raise UserError(
             f"{replica.guest}: has no complete site replica yet",
-            advise(f"kvmha site pull {replica.guest}", "makes one"),
+            advise(f"kvmha site pull {replica.guest}", "makes one", condition=format_pull_condition(replica)),
         )
     return pull.read_stored(standby, replica)
 
