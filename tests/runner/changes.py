@@ -10,7 +10,7 @@ from fnmatch import fnmatch
 TESTS = {
     "kvmha/": "lab/acceptance lab/upgrade",
     "kvmha/admission/": "lab/guest_commands lab/balance",
-    "kvmha/adopt/": "lab/adopt",
+    "kvmha/adopt/": "lab/adopt lab/pcs_cluster",
     "kvmha/alert/": "lab/cold_start lab/pacemaker_alerts",
     "kvmha/apply/": "lab/apply* lab/getting_started* lab/drbd/getting_started* lab/drbd/nodes lab/drbd/upgraded_pair "
     "lab/played_quorum lab/drbd/pair_watchdogs sim/mains",

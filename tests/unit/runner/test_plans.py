@@ -125,7 +125,11 @@ def test_every_pattern_of_the_table_of_changes_has_a_file(files):
 
 def test_a_change_brings_the_tests_of_its_innermost_folder_and_itself(files):
     changed = ["kvmha/adopt/new.py", "tests/site/test_pull.py", "README.md"]
-    assert changes.select_files(changed, files) == ["tests/site/test_pull.py", "tests/lab/test_adopt.py"]
+    assert changes.select_files(changed, files) == [
+        "tests/site/test_pull.py",
+        "tests/lab/test_adopt.py",
+        "tests/lab/test_pcs_cluster.py",
+    ]
     assert plans.plan_changed(files, []) == plans.plan_default(files)
     work = list_work(plans.plan_changed(files, ["tests/lab/test_adopt.py"])[1:])
     assert ("tests/lab/test_adopt.py", plans.IN_TURNS) in work
