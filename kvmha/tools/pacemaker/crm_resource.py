@@ -56,10 +56,14 @@ def wait_idle(host: Host, *, timeout: float) -> None:
 
     If a guest goes into maintenance after such a result, every later plan cancels its monitor again (seen with 2.1.5).
     The list shows that like a monitor that is to begin, so the controller is asked.
+
+    A probe that stays due while the controller is idle is ordered. An election drops a probe whose copy was cleared,
+    a maintenance then drops the monitor, and the empty history causes no transition (seen with 3.0.0).
     """
     from kvmha.tools.pacemaker import crmadmin
 
     until = host.now() + timeout
+    overdue: set[tuple[str, str]] = set()
     while True:
         step = max(min(until - host.now(), WAIT_STEP_S), 1.0)
         done = host.run(PROGRAM, "--wait", f"--timeout={int(step)}s", timeout=step + 10.0, ok=(0, TIMED_OUT))
@@ -69,6 +73,19 @@ def wait_idle(host: Host, *, timeout: float) -> None:
             return
         if host.now() >= until:
             raise CommandFailed(done)
+        probes = _parse_probes(done.out)
+        if probes and not crmadmin.wait_until_idle(host, timeout=1.0):
+            probes = set()
+        for resource, node in sorted(probes & overdue):
+            refresh(host, resource, node=node, is_alone=True, timeout=6 * WAIT_STEP_S)
+        overdue = probes - overdue
+
+
+def _parse_probes(text: str) -> set[tuple[str, str]]:
+    """Return resource and node of each probe that a wait lists."""
+    import re
+
+    return set(re.findall(r"Action \d+: ([^\s:]+)(?::\d+)?_monitor_0\s+on (\S+)", text))
 
 
 def lists_only_monitors(text: str) -> bool:

@@ -57,7 +57,7 @@ def test_the_controller_tells_when_a_short_transition_has_ended(busy_s, rc, wait
 
 @pytest.mark.parametrize(
     ("action", "is_idle", "is_waited_for"),
-    [("web3_monitor_10000", True, False), ("web3_monitor_10000", False, True), ("web3_monitor_0", True, True),
+    [("web3_monitor_10000", True, False), ("web3_monitor_10000", False, True), ("web3_monitor_0", False, True),
      ("web_monitor_1_start_0", True, True)],
 )  # fmt: skip
 def test_nor_is_a_monitor_waited_for_that_every_plan_cancels_again(action, is_idle, is_waited_for, mocker):
@@ -67,6 +67,19 @@ def test_nor_is_a_monitor_waited_for_that_every_plan_cancels_again(action, is_id
     with pytest.raises(CommandFailed) if is_waited_for else contextlib.nullcontext():
         crm_resource.wait_idle(host, timeout=25.0)
     assert host.now() - begun == (25.0 if is_waited_for else 10.0)
+
+
+def test_a_probe_that_an_idle_controller_never_begins_is_ordered_at_the_second_look(mocker):
+    def probe():
+        host.commands["crm_resource", "--wait", "--timeout=10s"] = ""
+        return 0, "", ""
+
+    mocker.patch.object(crmadmin, "wait_until_idle", return_value=True)
+    host = busy_host("Pending actions:\n\tAction 7: vm1_monitor_0\ton n2\n")
+    host.commands["crm_resource", "--refresh", "--resource", "vm1", "--node", "n2", "--force"] = probe
+    begun = host.now()
+    crm_resource.wait_idle(host, timeout=300.0)
+    assert host.now() - begun == 20.0
 
 
 def test_actions_to_come_are_waited_for():
