@@ -11,8 +11,10 @@ from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped
+from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
 from tests.sim.files import Folder
 from tests.sim.guests import END, STOP
+from tests.sim.pace import Pace
 from tests.sim.tools import drbd, qemu
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.pacemaker import Pacemaker
@@ -58,6 +60,13 @@ def find_qemus(world):
 def find_places(world):
     """Return where the guests run whose processors work, by name."""
     return {each.name: each.node.name for each in find_qemus(world) if each.is_executing}
+
+
+def migrates_too_slowly(guest):
+    """Tell whether the migration of a QEMU would outlast its timeout, at the present pace."""
+    path = f"//primitive[@id='{guest.name}']//op[@name='migrate_to']/@timeout"
+    timeouts = (text for each in find_partitions(guest.world) for text in each.cib.root.xpath(path))
+    return any(parse_timeout_ms(text) / 1000 <= guest.world.part(Pace).migration_s for text in timeouts)
 
 
 def write_records(world, count=1):

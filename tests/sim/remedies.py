@@ -171,9 +171,12 @@ def type_remedy(world, remedy, printed_on):
     done = world.finish(process)
     world.note_end(done)
     counts["typed"] += 1
-    has_firewall = any(each.part(Firewall).rejects_migrations for each in world.nodes.values())
-    if done.rc == 1 and has_firewall and remedy.words[:2] == ("kvmha", "drain"):
-        raise HiddenFaultError("a firewall")
+    if done.rc == 1 and remedy.words[:2] == ("kvmha", "drain"):
+        if any(each.part(Firewall).rejects_migrations for each in world.nodes.values()):
+            raise HiddenFaultError("a firewall")
+        staying = (each for each in invariants.find_qemus(world) if each.node.name in remedy.words)
+        if any(map(invariants.migrates_too_slowly, staying)):
+            raise HiddenFaultError("a link that is too slow for a migration")
     if done.rc < 0 and is_split and not world.nodes[node].is_up:
         # Bystanders judges whether this host may be fenced.
         raise HiddenFaultError("the fencing after a split")

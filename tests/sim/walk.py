@@ -261,7 +261,8 @@ class Walk(BaseWalk):
             world.start(node.name, "systemctl", "reboot")
             if kind == STUCK_REBOOT:
                 faults.inject(world, faults.MIGRATION_PORTS, node)
-                for each in qemu.running(node):
+            for each in qemu.running(node):
+                if kind == STUCK_REBOOT or invariants.migrates_too_slowly(each):
                     world.guests.allow(each.name, END)
         elif kind == ABORT and command.is_alive and self.chance.random() < 0.5:
             self.lines[-1] += ", by Ctrl-C"
