@@ -72,6 +72,7 @@ def list_commands(checkout, plan):
         "pcs resource defaults update resource-stickiness=100",
         *PCS_COMMAND.findall(text),
         "pcs constraint colocation add vip with Promoted drbd-r0-clone",
+        "pcs constraint order promote drbd-r0-clone then start vip",
     ]
 
 
