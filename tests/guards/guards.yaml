@@ -2157,8 +2157,8 @@ network-cut-target:
 network-cut-repelling:
   harm: a cut network of one guest moves, or restarts, another guest that it may never be with
   file: tools/pacemaker/cib/network_constraint.py
-  text: ' and guest not in repelling'
-  instead: ''
+  text: '_find_repelling(root).union(untouched)'
+  instead: 'set(untouched)'
   tests:
     - sim/test_same_things.py::test_a_cut_network_of_one_guest_moves_no_guest_that_it_is_kept_from
 
