@@ -290,6 +290,9 @@ class Operator:
 
     def type(self, remedy, printed_on):
         self.typed.add(remedy)
+        if remedy.words[:2] == ("kvmha", "drain"):
+            # This is a new standby, whose end is no repetition.
+            self.typed = {each for each in self.typed if each.words[1:] != ("undrain", remedy.words[2])}
         if remedy.words[1:3] not in HARMLESS:
             for word in remedy.words:
                 self.world.guests.allow(word, END, STOP, REWIND, DROP)
