@@ -63,7 +63,7 @@ def list_commands(checkout, plan):
     options = " ".join(f"{name}={value}" for name, value in bmc.FENCING_OPTIONS.items())
     fencing = [
         f"pcs stonith create fence-{node.name} fence_ipmilan ip={node.bmc} {options} pcmk_host_list={node.name} "
-        "op start timeout=120s op monitor interval=1h timeout=120s"
+        "pcmk_reboot_action=off op start timeout=120s op monitor interval=1h timeout=120s"
         for node in plan.nodes
     ]
     return [
