@@ -81,7 +81,9 @@ class TestEveryAgent:
 
 def test_every_parameter_of_a_guest_has_a_wrong_value_here(checkout):
     named = run("VirtualDomain", "meta-data").stdout.split('<parameter name="')[1:]
-    assert {part.partition('"')[0] for part in named} == set(WRONG_GUEST)
+    # A wrong value for a trace fails no action.
+    tracing = {"trace_ra", "trace_dir", "trace_file"}
+    assert {part.partition('"')[0] for part in named} == set(WRONG_GUEST) | tracing
 
 
 @pytest.mark.parametrize("name", WRONG_GUEST)

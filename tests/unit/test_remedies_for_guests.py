@@ -9,11 +9,12 @@ OTHER_TOOL = re.compile(
     r"|crm_resource (?:--restart|--cleanup|--refresh|-C)|resource meta \S+ target-role"
 )
 
-# Each of these is about another kind of resource, or says what not to do.
+# Each of these is about another kind of resource or a host without the command kvmha, or says what not to do.
 ALLOWED = {
     "kvmha/alert/pacemaker_alert.py": 1,
     "kvmha/check/properties.py": 1,
     "kvmha/policy/protection/resource_points.py": 1,
+    "docs/agents-alone.md": 1,
     "docs/troubleshooting.md": 3,
 }
 
