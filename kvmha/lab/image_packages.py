@@ -14,6 +14,8 @@ PACKAGES = (
     # the cluster
     "corosync", "pacemaker", "pacemaker-cli-utils", "pcs", "crmsh", "resource-agents", "fence-agents", "ipmitool",
     "libxml2-utils", "sbd", "corosync-qdevice", "corosync-qnetd", "booth", "booth-pacemaker", "chrony",
+    # what the agents of power strips call
+    "snmp",
     # how nodes reach each other where there is no pcs; nothing listens until a test starts it
     "openssh-server",
     # the storage below the guests; the module drbd comes with a kernel of the node's own, and so do thin volumes
@@ -40,7 +42,7 @@ GUEST_MODULES = ("virtio_pci", "virtio_net", "button", "evdev", "virtio_blk", "v
 """What the lab's guest needs of its kernel: its network, the power button as something that can be read, a disk,
 the channel of the guest agent, and the panic device."""
 
-REPLACEMENTS = {"trixie": {"fence-agents": "fence-agents-ipmilan"}}
+REPLACEMENTS = {"trixie": {"fence-agents": ("fence-agents-ipmilan", "fence-agents-redfish", "fence-agents-apc-snmp")}}
 """Debian 13 has a package per agent, and the one for all of them brings a gigabyte for the clouds."""
 
 DPKG_OPTIONS = (
@@ -130,6 +132,12 @@ END
 """
 
 
+def node_packages(suite: str) -> tuple[str, ...]:
+    """Return the packages of a node, by their names in that release."""
+    instead = REPLACEMENTS.get(suite, {})
+    return tuple(name for package in PACKAGES for name in instead.get(package, (package,)))
+
+
 def customize_script() -> str:
     """Return the script that sets the image up and unpacks the guests' kernel and that of nodes to /var/lib/kvmha."""
     return CUSTOMIZE.format(disabled=" ".join(DISABLED), masked=" ".join(MASKED), password=HACLUSTER_PASSWORD)
@@ -137,8 +145,7 @@ def customize_script() -> str:
 
 def mmdebstrap_argv(suite: str, folder: str, customize: str) -> tuple[str, ...]:
     """Return the command that makes an image's root in ``folder``; ``customize`` is the path of the script."""
-    instead = REPLACEMENTS.get(suite, {})
-    packages = ",".join(instead.get(package, package) for package in PACKAGES)
+    packages = ",".join(node_packages(suite))
     # fmt: off
     return (
         "mmdebstrap", "--mode=root", "--verbose", "--variant=important", "--architectures=amd64", "--format=directory",
@@ -166,6 +173,5 @@ EXCLUDED_FROM_BOX = ("pcs",)
 
 def box_packages(suite: str) -> tuple[str, ...]:
     """Return the packages of the box that machines of Vagrant are made of."""
-    instead = REPLACEMENTS.get(suite, {})
-    shared = tuple(instead.get(package, package) for package in PACKAGES if package not in EXCLUDED_FROM_BOX)
+    shared = tuple(package for package in node_packages(suite) if package not in EXCLUDED_FROM_BOX)
     return (*shared, *BOX_PACKAGES)

@@ -262,7 +262,7 @@ def test_sbd_that_would_fence_nobody_is_refused(options, said):
 
 @pytest.mark.parametrize("suite", ["bookworm", "trixie"])
 def test_the_box_has_what_the_nodes_of_other_labs_have(suite):
-    wanted = {image_packages.REPLACEMENTS.get(suite, {}).get(name, name) for name in image_packages.PACKAGES}
+    wanted = set(image_packages.node_packages(suite))
     assert wanted - set(image_packages.box_packages(suite)) == set(image_packages.EXCLUDED_FROM_BOX)
 
 
