@@ -9,7 +9,7 @@ from kvmha.errors import UserError
 from kvmha.facts import facts_from_files
 from kvmha.facts.fence_times import fence_timeout
 from kvmha.host import CommandError, CommandTimeout
-from kvmha.policy import fencing_proof
+from kvmha.policy import fencing_proof, level_tests
 from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.policy.secret_names import is_secret
@@ -88,6 +88,13 @@ def recorded_trials(facts: Facts) -> tuple[FenceTrial, ...]:
     """Return what all nodes have written down of their trials."""
     nodes = facts.cib.nodes if facts.cib is not None else ()
     return fencing_proof.parse_node_trials({node.name: node.attributes for node in nodes})
+
+
+def recorded_off_times(facts: Facts) -> dict[tuple[str, str], float]:
+    """Return by device and target the seconds of the agent's action ``off`` in a power cycle that has passed."""
+    nodes = facts.cib.nodes if facts.cib is not None else ()
+    tests = [test for node in nodes for test in level_tests.parse_tests(node.name, node.attributes)]
+    return level_tests.find_off_times(tests, fence_paths(facts)) if tests else {}
 
 
 def try_paths(

@@ -18,7 +18,9 @@ UNITS = re.compile(r"(?:kvmha-\S+\.(?:timer|path)|(?:kvmha-exporter|kvmha-double
 PASSING = re.compile(r"run-|kvmha-(?!test-)")
 """What kvmha itself starts by systemd-run, such as the check after a migration, ends by itself."""
 
-RECORDS = re.compile(r"dc-version|last-lrm-refresh|kvmha-fence-proof|kvmha-fenced|kvmha-update|kvmha-places-.*")
+RECORDS = re.compile(
+    r"dc-version|last-lrm-refresh|kvmha-fence-proof|kvmha-fenced|kvmha-fence-levels|kvmha-update|kvmha-places-.*"
+)
 """Names of the pairs in which Pacemaker and kvmha keep what has happened, which is no setting."""
 
 DEFAULTS = {("target-role", "Started"), ("standby", "off")}
