@@ -6,7 +6,7 @@ import re
 from functools import cached_property
 
 from kvmha.facts.ties import Ties
-from kvmha.policy import timing
+from kvmha.policy import fencing_levels, timing
 from kvmha.policy.cluster_snapshot import add_scores, parse_score
 from kvmha.policy.disk_places import ClusterMounts, DiskRecord
 from kvmha.policy.firmware_copies import FirmwareRecord
@@ -65,11 +65,27 @@ class FenceDevice(Record):
 
     def delay_base_s(self, node: str) -> float:
         """Return the fixed delay before it fences a node; pcmk_delay_base may have one for each node."""
-        return _delay_s(self.params.get("pcmk_delay_base", ""), node)
+        return self._limit_delay_s(_delay_s(self.params.get("pcmk_delay_base", ""), node))
 
     def configured_delay_s(self, node: str) -> float:
         """Return the fixed delay as configured."""
-        return _delay_s(self.configured_delay, node)
+        return self._limit_delay_s(_delay_s(self.configured_delay, node))
+
+    def _limit_delay_s(self, delay_s: float) -> float:
+        """Return a fixed delay as the fencer cuts it to pcmk_delay_max (schedule_stonith_command)."""
+        return min(delay_s, self.delay_max_s or delay_s)
+
+    @property
+    def agent_delay_s(self) -> float:
+        """The fence agent's own delay, which is a whole number without a unit."""
+        text = self.params.get("delay", "")
+        return float(text) if text.isdecimal() else 0.0
+
+    def can_fence(self, node: str) -> bool:
+        """Tell whether Pacemaker would use it for a node."""
+        if self.targets is None or self.params.get("pcmk_host_check", "static-list") != "static-list":
+            return self.is_enabled
+        return self.is_enabled and node.lower() in (target.lower() for target in self.targets)
 
     @property
     def delay_max_s(self) -> float:
@@ -261,9 +277,7 @@ class Facts(Record):
 
     def has_watchdog_fencing(self, node: str) -> bool:
         """Tell whether a lost node counts as reset by its watchdog; with fencing levels, only if one names that."""
-        levels = [level for level in self.cib.levels if level.target == node] if self.cib is not None else []
-        is_tried = not levels or any("watchdog" in level.devices for level in levels)
-        return self.uses_sbd and bool(self.watchdog_wait_s) and is_tried
+        return any(fencing_levels.WATCHDOG in names for names in self.working_levels(node).values())
 
     @cached_property
     def server_rooms(self) -> ServerRooms:
@@ -300,19 +314,49 @@ class Facts(Record):
         effective = (self.cib.effective(resource) for resource in self.cib.primitives() if resource.is_fence_device)
         return tuple(_fence_device(self.cib, resource) for resource in effective)
 
-    def fencing_of(self, node: str) -> tuple[tuple[FenceDevice, ...], ...]:
-        """Return the devices for a node, level by level in order; without levels each device is one."""
-        devices = {device.id: device for device in self.fence_devices if device.is_enabled}
+    def fence_device(self, name: str) -> FenceDevice:
+        """Return a fence device. Raises KeyError."""
+        return self._fence_devices_by_id[name]
+
+    @cached_property
+    def _fence_devices_by_id(self) -> dict[str, FenceDevice]:
+        return {device.id: device for device in self.fence_devices}
+
+    def topology_of(self, node: str) -> dict[int, tuple[str, ...]]:
+        """Return the names in the fencing levels that count for a node, by index and in order; empty without any."""
         if self.cib is None:
-            return ()
+            return {}
         # Pacemaker accepts 1 to 9 as an index, and ignores a level with another one.
-        valid = (level for level in self.cib.levels if level.target == node and level.index.isdecimal())
-        levels = sorted(valid, key=lambda each: int(each.index))
-        if levels:
-            device_levels = (tuple(devices[name] for name in level.devices if name in devices) for level in levels)
-            return tuple(level for level in device_levels if level)
-        fitting = [device for device in devices.values() if device.targets is None or node in device.targets]
-        return tuple((device,) for device in fitting)
+        valid = [level for level in self.cib.levels if level.index.isdecimal() and 1 <= int(level.index) <= 9]
+        attributes = next((each.attributes for each in self.cib.nodes if each.name == node), {})
+        target = fencing_levels.select_target((level.target for level in valid), node, attributes)
+        topology: dict[int, tuple[str, ...]] = {}
+        for level in sorted((level for level in valid if level.target == target), key=lambda each: int(each.index)):
+            # Levels with one index are one level (fenced_register_level).
+            topology[int(level.index)] = (*topology.get(int(level.index), ()), *level.devices)
+        return topology
+
+    def working_levels(self, node: str) -> dict[int, tuple[str, ...]]:
+        """Return the levels in which each device can fence a node; without a topology, each such device is one.
+
+        ``kvmha.facts.fence_levels.list_levels`` adds what the devices do, and their times.
+        """
+        devices = (device for device in self.fence_devices if device.agent != fencing_levels.WATCHDOG_AGENT)
+        usable = [device.id for device in devices if device.can_fence(node)]
+        # A resource of that name limits the fencing by watchdog to its targets.
+        watchdog = self._fence_devices_by_id.get(fencing_levels.WATCHDOG)
+        if self.uses_sbd and self.watchdog_wait_s and (watchdog is None or watchdog.can_fence(node)):
+            usable.append(fencing_levels.WATCHDOG)
+        levels = self.topology_of(node) or {number: (name,) for number, name in enumerate(usable, 1)}
+        return {number: names for number, names in levels.items() if set(names) <= set(usable)}
+
+    def fencing_of(self, node: str) -> tuple[tuple[FenceDevice, ...], ...]:
+        """Return the devices of ``working_levels`` with their options, without the watchdog."""
+        levels = (
+            tuple(self.fence_device(name) for name in names if name != fencing_levels.WATCHDOG)
+            for names in self.working_levels(node).values()
+        )
+        return tuple(level for level in levels if level)
 
     def timeout_s(self, resource: Resource, operation: str) -> tuple[float, bool]:
         """Return the timeout of an operation, and whether one is set that Pacemaker can parse."""

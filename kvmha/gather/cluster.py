@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.facts import add_description, facts_from_files
-from kvmha.facts.fence_times import fence_timeout
+from kvmha.facts.fence_levels import list_levels
 from kvmha.facts.from_files import ring_facts
 from kvmha.facts.quorum_settings import quorum_settings
 from kvmha.facts.records import definition_path
@@ -29,6 +29,7 @@ from kvmha.gather.resources import (
 from kvmha.nodes import own_name
 from kvmha.policy import cluster_snapshot, server_rooms
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.policy.node_facts import NodeFacts
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib as cib_reader
@@ -232,6 +233,9 @@ def _nodes(
         utilization = integer_values(node.utilization if node is not None else {})
         counted = {name: value for name, value in utilization.items() if value < cluster_snapshot.UNCOUNTED}
         is_remote = status is not None and (status.is_guest or status.kind == "remote")
+        users = online - {name} or set(facts.member_names) - {name}
+        levels = list_levels(facts, name, users=users, query_times=query_times)
+        watchdog_level = next((level.number for level in levels if level.has_watchdog), 0)
         nodes.append(
             cluster_snapshot.Node(
                 name=name,
@@ -247,37 +251,9 @@ def _nodes(
                 utilization=utilization,
                 memory_mib=facts.node_memory.get(name) or first_value(counted, MEMORY_NAMES),
                 cpus=first_value(counted, CPU_NAMES),
-                fencing=tuple(_devices(facts, name, query_times, online)),
-                has_watchdog_fencing=facts.has_watchdog_fencing(name),
+                fencing=tuple(device for level in levels for device in level.devices if device.name != WATCHDOG),
+                has_watchdog_fencing=bool(watchdog_level),
+                watchdog_level=watchdog_level,
             )
         )
     return tuple(sorted(nodes, key=lambda each: each.name))
-
-
-def _devices(
-    facts: Facts, name: str, asked: Mapping[str, durations.QueryTime], online: set[str]
-) -> list[cluster_snapshot.NodeFenceDevice]:
-    """Return the devices that would fence a node: not those that every other node is banned from."""
-    users = online - {name} or set(facts.member_names) - {name}
-    has_levels = any(level.target == name for level in (facts.cib.levels if facts.cib is not None else ()))
-    devices = []
-    for place, level in enumerate(facts.fencing_of(name), 1):
-        for device in () if users and any(users <= set(each.banned) for each in level) else level:
-            usual, most, is_measured = durations.fence_device_duration(facts, device, asked.get(device.id))
-            delay, own = device.delay_base_s(name), device.configured_delay_s(name)
-            devices.append(
-                cluster_snapshot.NodeFenceDevice(
-                    name=device.id,
-                    agent=device.agent,
-                    level=place if has_levels else 1,
-                    delay_s=delay,
-                    delay_most_s=max(delay, device.delay_max_s),
-                    steered=device.steered_delay,
-                    unsteered=(own, max(own, device.delay_max_s)) if device.steered_delay else None,
-                    usual_s=usual,
-                    most_s=most,
-                    is_measured=is_measured,
-                    timeout_s=fence_timeout(facts, device)[0],
-                )
-            )
-    return devices

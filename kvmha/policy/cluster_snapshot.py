@@ -56,9 +56,15 @@ class NodeFenceDevice(Record):
     most_s: float = 0.0
     """What its timeouts allow."""
     is_measured: bool = False
-    """usual_s follows from what the device's own last monitor took, and not from its agent's advertised times."""
+    """usual_s follows from what the device itself took, and not from its agent's advertised times."""
     timeout_s: float = 0.0
     """After so long Pacemaker goes on to the next level; 0 if that is not known."""
+    off_s: float | None = None
+    """The part of usual_s until it has switched off; None for all of it."""
+    agent_delay_s: float = 0.0
+    """The part of usual_s that the agent waits by its own option ``delay``."""
+    is_alternative: bool = False
+    """The node has no topology, and ``level`` is only the turn of this device."""
 
 
 class Node(Record):
@@ -83,6 +89,8 @@ class Node(Record):
     fenced_at: float | None = None
     """When a device has last switched it off, in seconds since the epoch; None where nothing tells of that."""
     has_watchdog_fencing: bool = False
+    watchdog_level: int = 0
+    """The level of its watchdog; 0 for one after all devices."""
     has_failed_fencing: bool = False
     """Since the last one that succeeded."""
 

@@ -8,22 +8,19 @@ from __future__ import annotations
 
 import math
 
-from kvmha.policy import quorum
+from kvmha.policy import fencing_levels, quorum
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.power_agents import REMOTE_AGENTS, needs_mains
+from kvmha.policy.fencing_levels import WATCHDOG, takes_priority_delay
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Iterable
 
     from kvmha.policy.cluster_snapshot import Node, NodeFenceDevice
 
 RACE_MARGIN_S = 1.0
 """Two fencings that are nearer to each other than this may both go through: about as long as one call takes."""
-
-AGENT_TRIES = 2
-"""How often the fencer runs an agent that fails (pcmk_reboot_retries)."""
 
 ERROR, WARNING, NOTE = "error", "warning", "note"
 
@@ -188,13 +185,10 @@ def _race_winner(
 
 def seconds_until_fenced(snapshot: ClusterSnapshot, by: tuple[str, ...], targets: tuple[str, ...]) -> float:
     """Return how many seconds one half waits and works until the other one is off."""
-    times = []
-    for name in targets:
-        node = snapshot.node(name)
-        if node is None or not node.fencing:
-            return math.inf
-        times.append(sum(device.delay_s + device.usual_s for device in first_level(node)))
-    return max(times, default=0.0) + priority_delay(snapshot, by, targets)
+    courses = [fencing_levels.predict_course(fencing_levels.list_levels(snapshot, name)) for name in targets]
+    if any(course.level is None for course in courses):
+        return math.inf
+    return max((course.off_s for course in courses), default=0.0) + priority_delay(snapshot, by, targets)
 
 
 def priority_delay(snapshot: ClusterSnapshot, by: Iterable[str], targets: Iterable[str]) -> float:
@@ -207,7 +201,8 @@ def priority_delay(snapshot: ClusterSnapshot, by: Iterable[str], targets: Iterab
     if not delay or 2 * len(left) > len(snapshot.members):
         return 0.0
     own = max((node_priority(snapshot, name) for name in left), default=0)
-    return delay if max((node_priority(snapshot, name) for name in targets), default=0) > own else 0.0
+    delayed = (name for name in targets if takes_priority_delay(fencing_levels.list_levels(snapshot, name)))
+    return delay if any(node_priority(snapshot, name) > own for name in delayed) else 0.0
 
 
 def node_priority(snapshot: ClusterSnapshot, node: str) -> int:
@@ -220,81 +215,39 @@ def node_priority(snapshot: ClusterSnapshot, node: str) -> int:
 
 def first_level(node: Node) -> tuple[NodeFenceDevice, ...]:
     """Return the devices that are tried first for a node, in their turn."""
-    least = min((device.level for device in node.fencing), default=1)
-    level = tuple(device for device in node.fencing if device.level == least)
-    # Without levels each device alone will do, and the fencer takes the first that can.
-    has_levels = any(device.level != least for device in node.fencing) or len(level) == 1
-    return level if has_levels else level[:1]
+    return next((level.devices for level in fencing_levels.group_levels(node.fencing)), ())
 
 
 def _predict_fencing(
     snapshot: ClusterSnapshot, name: str, acting: tuple[str, ...], trouble: FailureEvent
 ) -> PredictedFencing:
-    node = snapshot.node(name)
-    devices = first_level(node) if node is not None else ()
-    silent: tuple[NodeFenceDevice, ...] = ()
-    if node is not None and name in trouble.without_devices:
-        silent, devices = _pass_over_lost_devices(node)
-    elif node is not None and name in trouble.without_mains:
-        silent, devices = _pass_over(_list_levels(node), needs_mains)
+    lost = fencing_levels.NODE_LOST
+    if name in trouble.without_devices:
+        lost = fencing_levels.ROOM_LOST
+    elif name in trouble.without_mains:
+        lost = fencing_levels.MAINS_LOST
+    levels = fencing_levels.list_levels(snapshot, name)
+    course = fencing_levels.predict_course(levels, lost)
     delay = priority_delay(snapshot, acting, (name,))
-    fails = name in trouble.unfenceable
-    watchdog = node is not None and not devices and node.has_watchdog_fencing
-    wait = snapshot.seconds("stonith-watchdog-timeout")
-    fenced_by = ", ".join(device.name for device in devices) or ("its watchdog" if watchdog else "nothing")
-    fencing = PredictedFencing(
+    names = [device.name for device in course.devices]
+    message = "by " + (", ".join("its watchdog" if each == WATCHDOG else each for each in names) or "nothing")
+    if delay:
+        message += f", delayed by {delay:g} s for the priority of its resources"
+    if course.failed:
+        message += f", after no answer from {', '.join(device.name for device in course.failed)}"
+    # A device does one thing at a time: at worst the monitor of a silent one has to time out first.
+    silent = (device for device in course.failed if fencing_levels.kind_of(device.agent) != fencing_levels.CONFIRMS)
+    most_s = fencing_levels.worst_case_s(levels, lost) + sum(device.timeout_s for device in silent)
+    return PredictedFencing(
         node=name,
         asked_by=acting,
-        devices=tuple(device.name for device in devices),
-        least_s=wait if watchdog else sum(device.delay_s + device.usual_s for device in devices) + delay,
-        usual_s=wait
-        if watchdog
-        else sum((device.delay_s + device.delay_most_s) / 2 + device.usual_s for device in devices) + delay,
-        most_s=wait if watchdog else sum(device.delay_most_s + device.most_s for device in devices) + delay,
-        fails=fails or not (devices or watchdog) or not snapshot.is_fencing_on,
-        said=f"by {fenced_by}" + (f", delayed by {delay:g} s for the priority of its resources" if delay else ""),
+        devices=tuple(each for each in names if each != WATCHDOG),
+        least_s=course.least_s + delay,
+        usual_s=course.usual_s + delay,
+        most_s=max(most_s, course.usual_s) + delay,
+        fails=name in trouble.unfenceable or course.level is None or not snapshot.is_fencing_on,
+        said=message,
     )
-    if not silent:
-        return fencing
-    silence_s = sum(device.delay_most_s + _predict_silence_s(device) for device in silent)
-    return fencing.replace(
-        usual_s=fencing.usual_s + silence_s,
-        # A device does one thing at a time: at worst its monitor has to fail first, and then the fencing times out.
-        most_s=fencing.most_s + silence_s + sum(device.timeout_s for device in silent),
-        said=f"{fencing.said}, after no answer from {', '.join(device.name for device in silent)}",
-    )
-
-
-def _predict_silence_s(device: NodeFenceDevice) -> float:
-    """Return how long the fencer tries a device that has no power."""
-    return min(AGENT_TRIES * device.most_s, device.timeout_s or device.most_s)
-
-
-def _pass_over_lost_devices(node: Node) -> tuple[tuple[NodeFenceDevice, ...], tuple[NodeFenceDevice, ...]]:
-    """Return the devices that are tried in vain while the node's server room is lost, and those that fence it then."""
-    levels = _list_levels(node)
-    if len(levels) == 1:
-        levels = [(device,) for device in node.fencing]
-    return _pass_over(levels, lambda agent: agent not in REMOTE_AGENTS)
-
-
-def _list_levels(node: Node) -> list[tuple[NodeFenceDevice, ...]]:
-    numbers = sorted({device.level for device in node.fencing})
-    return [tuple(device for device in node.fencing if device.level == number) for number in numbers]
-
-
-def _pass_over(
-    levels: Iterable[tuple[NodeFenceDevice, ...]], is_silent: Callable[[str], bool]
-) -> tuple[tuple[NodeFenceDevice, ...], tuple[NodeFenceDevice, ...]]:
-    """Return the devices that are tried in vain, and the first level without a silent agent."""
-    silent: list[NodeFenceDevice] = []
-    for level in levels:
-        lost = [device for device in level if is_silent(device.agent)]
-        if not lost:
-            return tuple(silent), level
-        # A level ends at its first device that fails.
-        silent.append(lost[0])
-    return tuple(silent), ()
 
 
 def _describe_parts(
@@ -354,8 +307,10 @@ def _fencing_warnings(
         elif fencing.fails:
             why = "nothing can fence it" if not fencing.devices else "its fencing fails"
             if not fencing.devices and node is not None and node.fencing:
-                why = "its fence devices are lost with its server room"
-                if fencing.node in trouble.without_mains:
+                why = "its fence devices only confirm a crash, and none switches it off"
+                if fencing.node in trouble.without_devices:
+                    why = "its fence devices are lost with its server room"
+                elif fencing.node in trouble.without_mains:
                     why = "its management controller has no power, and no other level can fence it"
             message = f"{why}: its resources count as running there, and start nowhere else"
             yield Caution(code="not-fenced", severity=ERROR, subject=fencing.node, said=message)

@@ -20,6 +20,21 @@ POWER_AGENTS = (
 and a node that is let in again without having booted goes on writing.
 """
 
+CONTROLLER_AGENTS = (
+    *BMC_AGENTS, "fence_alom", "fence_amt", "fence_amt_ws", "fence_drac", "fence_drac5", "fence_ilo", "fence_ilo2",
+    "fence_ilo3", "fence_ilo3_ssh", "fence_ilo4_ssh", "fence_ilo5_ssh", "fence_ilo_mp", "fence_ilo_ssh", "fence_rsa",
+    "fence_rsb", "external/ipmi",
+)  # fmt: skip
+"""The fence agents of all management controllers, also of those that are not known to switch a node on again."""
+
+STRIP_AGENTS = (
+    "fence_apc", "fence_apc_snmp", "fence_cyberpower_ssh", "fence_eaton_snmp", "fence_eaton_ssh", "fence_emerson",
+    "fence_eps", "fence_ipdu", "fence_netio", "fence_raritan", "fence_raritan_px3", "fence_tripplite_snmp", "fence_wti",
+)  # fmt: skip
+"""Fence agents of power strips: each switches one cable."""
+
+SBD_AGENTS = ("fence_sbd", "external/sbd")
+
 RESET_AGENTS = ("fence_sbd", "fence_watchdog")
 """Fence agents by which a node resets itself. There is nothing that they let a node in to again."""
 
@@ -35,7 +50,7 @@ POWER_ON_NODES = "power_on"
 
 def needs_mains(agent: str) -> bool:
     """Tell whether a fence agent fails for a host without mains: it talks to the host, or to its controller."""
-    return agent in (*BMC_AGENTS, "fence_ilo", "fence_ilo2", "fence_ilo3", "fence_drac5", "fence_kdump")
+    return agent in (*CONTROLLER_AGENTS, "fence_kdump")
 
 
 def power_on_error(agents: Iterable[str]) -> str:

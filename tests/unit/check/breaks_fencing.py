@@ -111,8 +111,9 @@ BREAKS = {
     "fencing-level-stranger": (
         "three",
         cib('index="2" devices="power-n3"', 'index="2" devices="power-n3,power-n4"'),
-        cib('index="2" devices="power-n3"', 'index="2" devices="power-n3,power-n2"'),
-        (),
+        cib('index="2" devices="power-n3"', 'index="3" devices="power-n3"'),
+        # What is left to fence the node is its own controller.
+        ("fencing-power",),
     ),
     "startup-fencing": ("three", prop("startup-fencing", "false"), prop("startup-fencing", "true"), ()),
     # fence_ipmilan: login 5 + off (2 + 20) + on (2 + 20) = 49 s.
