@@ -79,11 +79,12 @@ def _give_way_in_split(host: Host) -> None:
 
 def is_to_lose(facts: Facts, snapshot: ClusterSnapshot, here: str, peer: str) -> bool:
     """Tell whether a node gives way: the one whose own fencing is delayed less."""
+    from kvmha.facts.fence_levels import list_levels
     from kvmha.policy.failover import priority_delay
+    from kvmha.policy.fencing_levels import predict_course
 
     def rank(node: str, rival: str) -> tuple[float, str]:
-        first_level = next(iter(facts.fencing_of(node)), ())
-        delay_s = sum(device.delay_base_s(node) for device in first_level)
+        delay_s = predict_course(list_levels(facts, node)).wait_s
         return -delay_s - priority_delay(snapshot, (rival,), (node,)), node
 
     return rank(here, peer) > rank(peer, here)
@@ -107,7 +108,7 @@ def _are_cut(host: Host, devices: Collection[FenceDevice]) -> bool:
 
 def _is_cut(host: Host, device: FenceDevice) -> bool:
     """Tell whether the way to a device has no carrier, or its route or its name server has gone with that."""
-    address = silent_devices.get_address(device)
+    address = device.address
     if not address:
         return False
     if ":" not in address and not address.replace(".", "").isdecimal():

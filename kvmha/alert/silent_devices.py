@@ -36,23 +36,40 @@ def gather_facts(host: Host) -> Facts:
     return fence_trials.gather_facts(host)
 
 
-def list_devices(facts: Facts, node: str) -> list[FenceDevice]:
-    """Return the fence devices of a node, of all levels."""
-    return [device for level in facts.fencing_of(node) for device in level]
+def list_devices(facts: Facts, node: str) -> tuple[FenceDevice, ...]:
+    """Return the fence devices that do something to a node, of all levels."""
+    from kvmha.facts import fence_levels
 
-
-def get_address(device: FenceDevice) -> str:
-    """Return a device's address or name; empty if it has none, as sbd."""
-    return device.params.get("ip") or device.params.get("ipaddr", "")
+    return fence_levels.list_acting(facts, node)
 
 
 def are_silent(host: Host, devices: Iterable[FenceDevice]) -> bool:
     """Tell whether all these devices need the network, and none accepts or refuses a connection."""
-    addresses = sorted(set(map(get_address, devices)))
-    if not addresses or "" in addresses:
+    addresses = {device.address for device in devices}
+    return bool(addresses) and "" not in addresses and _find_silent(host, addresses) == addresses
+
+
+def is_each_level_silent(host: Host, facts: Facts, node: str) -> bool:
+    """Tell whether each level that could fence a node has a silent device."""
+    from kvmha.facts import fence_levels
+    from kvmha.policy.fencing_levels import NODE_LOST
+
+    needed = [
+        {device.address for device in fence_levels.get_configured(facts, level.acting)} - {""}
+        for level in fence_levels.list_levels(facts, node)
+        if level.find_failing(NODE_LOST) is None
+    ]
+    if not needed or not all(needed):
         return False
-    calls = [functools.partial(_is_silent, host, address) for address in addresses]
-    return all(answer is True for answer in host.call_in_parallel(calls, what="fence devices", timeout=4 * ANSWER_S))
+    silent = _find_silent(host, set[str]().union(*needed))
+    return all(addresses & silent for addresses in needed)
+
+
+def _find_silent(host: Host, addresses: Iterable[str]) -> set[str]:
+    ordered = sorted(addresses)
+    calls = [functools.partial(_is_silent, host, address) for address in ordered]
+    answers = host.call_in_parallel(calls, what="fence devices", timeout=4 * ANSWER_S)
+    return {address for address, answer in zip(ordered, answers) if answer is True}
 
 
 def _is_silent(host: Host, address: str) -> bool:

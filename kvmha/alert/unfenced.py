@@ -60,8 +60,7 @@ def _probe_devices(host: Host, node: str) -> bool:
         facts = silent_devices.gather_facts(host)
     except (CommandError, UserError, ImportError):
         return False
-    devices = silent_devices.list_devices(facts, node)
-    return not facts.has_watchdog_fencing(node) and silent_devices.are_silent(host, devices)
+    return silent_devices.is_each_level_silent(host, facts, node)
 
 
 def _describe(status: ClusterStatus, nodes: list[str], here: str) -> str:

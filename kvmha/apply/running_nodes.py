@@ -10,7 +10,7 @@ from kvmha.description.node_offers import NO_OFFER
 from kvmha.description.yaml_reader import defaults
 from kvmha.host import CommandError
 from kvmha.policy.cluster_snapshot import UNCOUNTED
-from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES, SBD_AGENTS
 from kvmha.tools.fencing import sbd
 from kvmha.tools.fencing.fence_agent import parse_host_map
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
@@ -34,8 +34,6 @@ TIMEOUT_S = 30.0
 TARGET_OPTIONS = ("pcmk_host_list", "pcmk_host_map", "pcmk_host_check")
 
 DELAY_OPTIONS = ("pcmk_delay_base", "pcmk_delay_max", "delay")
-
-SBD_AGENTS = ("fence_sbd", "external/sbd")
 
 
 def as_number(text: str | None) -> int | str | None:

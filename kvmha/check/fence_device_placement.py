@@ -5,10 +5,10 @@ from __future__ import annotations
 import ipaddress
 
 from kvmha.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule
+from kvmha.facts.fence_levels import Outlet, list_levels, list_outlets
+from kvmha.policy.fencing_levels import MAINS_LOST, SWITCHES, UNKNOWN, kind_of, predict_course
 from kvmha.policy.network_links import normalize_address
-from kvmha.policy.power_agents import BMC_AGENTS, needs_mains
 from kvmha.remedy import advise, advise_step
-from kvmha.tools.fencing import fence_agent
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,38 +20,38 @@ if TYPE_CHECKING:
 
 AREA = "fencing"
 
-ADDRESS_OPTIONS = ("ip", "ipaddr")
-
-
-def _device_address(device: FenceDevice) -> str:
-    return next((device.params[name] for name in ADDRESS_OPTIONS if device.params.get(name)), "")
-
-
-def _device_plug(device: FenceDevice, target: str) -> str:
-    """Return the plug that the device switches: from its options, its map, or the node's name if it knows names."""
-    configured = next((device.params[name] for name in fence_agent.PLUG_OPTIONS if device.params.get(name)), "")
-    mapped = fence_agent.parse_host_map(device.params).get(target, "")
-    return configured or mapped or ("" if device.agent in BMC_AGENTS else target)
-
 
 def _check_fencing_same_device(facts: Facts) -> Iterator[RuleResult]:
-    by_outlet: dict[tuple[str, ...], tuple[str, str]] = {}
-    for device in facts.fence_devices:
-        if len(device.targets or ()) != 1 or not _device_address(device):
-            continue
-        plug = _device_plug(device, (device.targets or ("",))[0])
-        key = (_device_address(device), device.params.get("ipport", ""), plug, device.params.get("systems_uri", ""))
-        target = (device.targets or ("",))[0]
-        owner, other = by_outlet.setdefault(key, (target, device.id))
-        if owner != target:
-            place = f"{_device_address(device)} {plug}".strip()
-            yield Problem(
-                subject=device.id,
-                message=f"switches the same outlet or controller as {other}: fencing {target} powers off {owner}",
-                chain=f"{place} for {owner} and for {target}",
-                yaml=f"nodes: {target}: fencing: options: a separate ip or plug",
-                by_hand=(advise(f"pcs stonith update {device.id} ip=ADDRESS", blanks=["ip=ADDRESS"]),),
-            )
+    owners: dict[Outlet, tuple[str, str]] = {}
+    for target in facts.node_names:
+        for device in _list_own_switches(facts, target):
+            for outlet in list_outlets(device, target):
+                owner, other = owners.setdefault(outlet, (target, device.id))
+                if owner == target:
+                    continue
+                same = "has one outlet or controller for two nodes"
+                if other != device.id:
+                    same = f"switches the same outlet or controller as {other}"
+                option = "plug=OUTLET" if outlet.plug else "ip=ADDRESS"
+                yield Problem(
+                    subject=device.id,
+                    message=f"{same}: fencing {target} powers off {owner}",
+                    chain=f"{outlet} for {owner} and for {target}",
+                    yaml=f"nodes: {target}: fencing: options: a separate ip or plug",
+                    by_hand=(advise(f"pcs stonith update {device.id} {option}", blanks=[option]),),
+                )
+
+
+def _list_own_switches(facts: Facts, node: str) -> list[FenceDevice]:
+    """Return the switches that the configuration gives a node; any other knows its targets itself."""
+    named = {name for names in facts.topology_of(node).values() for name in names}
+    return [
+        device
+        for device in facts.fence_devices
+        if kind_of(device.agent) in (SWITCHES, UNKNOWN)
+        and (device.targets == (node,) or device.id in named or (not named and node in (device.targets or ())))
+        and device.replace(is_enabled=True).can_fence(node)
+    ]
 
 
 def _check_fencing_on_node(facts: Facts) -> Iterator[RuleResult]:
@@ -59,12 +59,12 @@ def _check_fencing_on_node(facts: Facts) -> Iterator[RuleResult]:
         return
     addresses = {address: node.name for node in facts.ring.nodes for _, address in node.addresses}
     for device in facts.fence_devices:
-        owner = addresses.get(normalize_address(_device_address(device)))
+        owner = addresses.get(normalize_address(device.address))
         if owner:
             yield Problem(
                 subject=device.id,
                 message=f"has an address of node {owner}: the device fails together with {owner}",
-                chain=f"ip {_device_address(device)} is an address of {owner}",
+                chain=f"ip {device.address} is an address of {owner}",
                 yaml="nodes: fencing: options: ip of the management controller",
                 by_hand=(advise(f"pcs stonith update {device.id} ip=ADDRESS", blanks=["ip=ADDRESS"]),),
             )
@@ -81,7 +81,7 @@ def _check_fencing_network(facts: Facts) -> Iterator[RuleResult]:
             ipaddress.ip_network(f"{ip}/{24 if ip.version == 4 else 64}", strict=False) for ip in addresses if ip
         }
     for device in facts.fence_devices:
-        ip = _parse_address(_device_address(device))
+        ip = _parse_address(device.address)
         if ip and len(networks) == 1 and ip in next(iter(networks)):
             yield Problem(
                 subject=device.id,
@@ -100,23 +100,26 @@ def _parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address |
 
 def _check_fencing_power(facts: Facts) -> Iterator[RuleResult]:
     for node in facts.node_names:
-        levels = facts.fencing_of(node)
-        needing = [{device.agent for device in level if needs_mains(device.agent)} for level in levels]
-        if not levels or not all(needing) or facts.has_watchdog_fencing(node):
+        course = predict_course(list_levels(facts, node), MAINS_LOST)
+        # A node that cannot be fenced with mains either has a rule of its own.
+        if course.level is not None or predict_course(list_levels(facts, node)).level is None:
             continue
         effect = "its guests stay down"
         if _has_drbd(facts):
             effect += ", and the guests on DRBD of the other nodes stand still,"
+        number = min(max(facts.topology_of(node), default=1) + 1, 9)
         way = "a quorum device and sbd" if facts.is_pair else "sbd"
         yield Problem(
             subject=node,
             message=f"cannot be fenced without mains, as its management controller is off then too: {effect} until "
             "somebody runs " + advise(f"kvmha cluster start --without {node}"),
-            chain=f"each fencing level needs {' or '.join(sorted(set[str]().union(*needing)))}",
-            yaml=f"{way}, or nodes: fencing: a power strip with level: 2 (docs/fencing.md)",
+            chain=f"each fencing level needs {' or '.join(sorted({device.agent for device in course.failed}))}",
+            yaml=f"{way}, or nodes: fencing: a power strip with level: {number} (docs/fencing.md)",
             by_hand=(
                 advise_step(
-                    f"pcs stonith level add 2 {node} DEVICE", "a device with a separate power supply", blanks=["DEVICE"]
+                    f"pcs stonith level add {number} {node} DEVICE",
+                    "a device with a separate power supply",
+                    blanks=["DEVICE"],
                 ),
             ),
         )

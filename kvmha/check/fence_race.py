@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import math
 
-from kvmha.check.remedies import set_property
+from kvmha.check.remedies import APPLY, set_property
 from kvmha.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
+from kvmha.facts.fence_levels import get_configured, list_levels
 from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.policy.fencing_levels import predict_course
 from kvmha.policy.formats import format_count, format_exact_seconds
 
 TYPE_CHECKING = False
@@ -32,38 +34,32 @@ def _pair_delays(facts: Facts) -> tuple[str, str, list[float], list[float]] | No
     if not facts.is_pair:
         return None
     first, second = sorted(facts.node_names)
-    fixed, random = [], []
-    for node in (first, second):
-        levels = facts.fencing_of(node)
-        devices = levels[0] if levels else ()
-        fixed.append(max((device.delay_base_s(node) + _agent_delay(device) for device in devices), default=0.0))
-        random.append(max((max(device.delay_max_s - device.delay_base_s(node), 0) for device in devices), default=0.0))
-    return first, second, fixed, random
+    courses = [predict_course(list_levels(facts, node)) for node in (first, second)]
+    return first, second, [course.wait_s for course in courses], [course.chance_s for course in courses]
 
 
-def _agent_delay(device: FenceDevice) -> float:
-    """Return the fence agent's own delay, which is a whole number without a unit."""
-    text = device.params.get("delay", "")
-    return float(text) if text.isdecimal() else 0.0
+def _list_devices(facts: Facts, node: str) -> tuple[FenceDevice, ...]:
+    """Return a node's devices in their turn."""
+    return get_configured(facts, (device for level in list_levels(facts, node) for device in level.devices))
 
 
 def _delay_commands(facts: Facts, first: str, second: str) -> tuple[str, ...]:
-    """Return the commands that delay the fencing of the first node, and not that of the second.
+    """Return the commands that delay the first device of the first node, and no other.
 
     priority-fencing-delay, where it is set, stays twice as long as that delay.
     """
     delay = facts.seconds("priority-fencing-delay", 0.0)
     wait = max(int(min(delay or 2 * DELAY_S, 2 * DELAY_S) / 2), math.ceil(HEAD_START_S))
     commands = []
-    for node, value in ((first, f"{first}:{wait}s"), (second, "")):
-        levels = facts.fencing_of(node)
-        for device in levels[0] if levels else ():
-            # The agent's own delay and a random one would count as well.
-            names = ("pcmk_delay_base", "delay", "pcmk_delay_max")
-            options = {name: "" for name in names if device.params.get(name)}
-            options.update({"pcmk_delay_base": value} if value else {})
-            if options and (value or first not in (device.targets or (first,))):
-                commands.append(f"pcs stonith update {device.id} {' '.join(f'{k}={v}' for k, v in options.items())}")
+    devices = {device.id: device for node in (first, second) for device in _list_devices(facts, node)}
+    for turn, device in enumerate(devices.values()):
+        # The agent's own delay and a random one would count as well.
+        names = ("pcmk_delay_base", "delay", "pcmk_delay_max")
+        options = {name: "" for name in names if device.as_configured().params.get(name)}
+        if turn == 0:
+            options["pcmk_delay_base"] = f"{first}:{wait}s"
+        if options:
+            commands.append(f"pcs stonith update {device.id} {' '.join(f'{k}={v}' for k, v in options.items())}")
     more = (set_property(facts, "priority-fencing-delay", f"{2 * wait}s"),) if 0 < delay < 2 * wait else ()
     return (*commands, *more)
 
@@ -126,8 +122,8 @@ def _check_priority_delay_short(facts: Facts) -> Iterator[RuleResult]:
     delay = facts.seconds("priority-fencing-delay", 0.0)
     longest = max(
         (
-            max(device.delay_max_s, device.configured_delay_s(node))
-            for device in facts.fence_devices
+            max(device.delay_max_s, device.delay_base_s(node))
+            for device in (each.as_configured() for each in facts.fence_devices)
             for node in facts.node_names
         ),
         default=0.0,
@@ -142,6 +138,32 @@ def _check_priority_delay_short(facts: Facts) -> Iterator[RuleResult]:
             yaml="timing: fencing_delay sets both delays; properties: leave priority-fencing-delay out",
             commands=(set_property(facts, "priority-fencing-delay", f"{int(2 * longest)}s"),),
         )
+
+
+def _check_delays_add_up(facts: Facts) -> Iterator[RuleResult]:
+    priority_s = facts.seconds("priority-fencing-delay", 0.0)
+    if not facts.is_pair or not priority_s:
+        return
+    delays = {node: _list_configured_delays(facts, node) for node in facts.node_names}
+    for node, rival in (facts.node_names, reversed(facts.node_names)):
+        total_s = sum(delays[node].values())
+        if len(delays[node]) > 1 and priority_s + sum(delays[rival].values()) - total_s < HEAD_START_S:
+            terms = " + ".join(f"{name} {seconds:g}" for name, seconds in delays[node].items())
+            yield Problem(
+                subject=node,
+                message="the delays of its fence devices add up: in a split the node with the more important guests "
+                "may be fenced, or both",
+                chain=f"{terms} = {total_s:g} s against priority-fencing-delay {format_exact_seconds(priority_s)}",
+                yaml="no delay in the options of devices, as the templates delay the first one; " + APPLY,
+                commands=_delay_commands(facts, node, rival),
+            )
+
+
+def _list_configured_delays(facts: Facts, node: str) -> dict[str, float]:
+    """Return the fixed delays before a node's fencing, by the devices that have one."""
+    devices = (device.as_configured() for device in _list_devices(facts, node))
+    delays = {device.id: device.delay_base_s(node) + device.agent_delay_s for device in devices}
+    return {name: seconds for name, seconds in delays.items() if seconds}
 
 
 def _check_priority_delay_tie(facts: Facts) -> Iterator[RuleResult]:
@@ -190,6 +212,9 @@ RULES = (
     Rule(id="priority-delay-short", severity=WARNING, area=AREA, needs=(CIB,), find=_check_priority_delay_short,
          looks_at="priority-fencing-delay against the delays of the devices.",
          why="Pacemaker's documentation asks for twice the longest delay of a device."),
+    Rule(id="fencing-delay-sum", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_delays_add_up,
+         looks_at="Delays on several devices of one node of a pair.",
+         why="They add up, and use up priority-fencing-delay."),
     Rule(id="priority-delay-tie", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_priority_delay_tie,
          looks_at="priority-fencing-delay of a pair without a fixed delay of a device.",
          why="priority-fencing-delay has no effect while both nodes have the same total priority."),

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from kvmha.check.remedies import APPLY, set_operation, set_property
 from kvmha.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
-from kvmha.description.configuration.fence_devices import WATCHDOG
-from kvmha.facts.fence_times import fence_action, fence_time_of_prompt_power, fence_timeout, fence_times
+from kvmha.facts.fence_levels import list_levels
+from kvmha.facts.fence_times import fence_action, fence_timeout, find_needed_time
+from kvmha.policy import fencing_levels
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.policy.power_agents import BMC_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
@@ -25,10 +26,13 @@ AREA = "fencing"
 NAMES_PLUG = (3, 0, 1)
 """Since this release Pacemaker passes the target as ``plug`` if an agent has both (stonith__default_host_arg)."""
 
+WAITING_KINDS = (fencing_levels.RESETS, fencing_levels.CONFIRMS, fencing_levels.PERMITS)
+"""Devices that never look at the power."""
+
 
 def _check_fencing_off(facts: Facts) -> Iterator[RuleResult]:
     if not facts.is_on("stonith-enabled", default=True):
-        can_fence = all(facts.fencing_of(node) for node in facts.node_names)
+        can_fence = all(_can_be_fenced(facts, node) for node in facts.node_names)
         yield Problem(
             subject="stonith-enabled",
             message="fencing is off: guests of an unresponsive node start elsewhere while they may still run there",
@@ -40,9 +44,22 @@ def _check_fencing_off(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
+def _can_be_fenced(facts: Facts, node: str) -> bool:
+    return fencing_levels.predict_course(list_levels(facts, node)).level is not None
+
+
 def _check_fencing_none(facts: Facts) -> Iterator[RuleResult]:
     for node in facts.node_names:
-        if not facts.fencing_of(node) and not (facts.uses_sbd and facts.watchdog_wait_s):
+        course = fencing_levels.predict_course(list_levels(facts, node))
+        if course.level is None and course.failed:
+            yield Problem(
+                subject=node,
+                message="is fenced only after a crash of its kernel: after any other failure its guests stay down",
+                chain=f"each fencing level needs {' or '.join(device.name for device in course.failed)}",
+                yaml=f"nodes: {node}: fencing: fence_kdump alone in level 1, and a device with level: 2",
+                by_hand=(advise(f"pcs stonith level add 2 {node} DEVICE", blanks=["DEVICE"]),),
+            )
+        elif course.level is None:
             yield Problem(
                 subject=node,
                 message="no fence device and no watchdog: if the node fails, its guests stay down until an "
@@ -81,23 +98,6 @@ def _check_fencing_stranger(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-def _check_fencing_level_stranger(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is None:
-        return
-    devices = {device.id for device in facts.fence_devices}
-    if facts.watchdog_wait_s:
-        # Pacemaker has a device of this name of its own then (*Pacemaker Explained*, stonith-watchdog-timeout).
-        devices.add(WATCHDOG)
-    for level in facts.cib.levels:
-        lacking = [name for name in level.devices if name not in devices]
-        if lacking:
-            yield Problem(
-                subject=f"level {level.index} of {level.target}",
-                message=f"no such fence device: {', '.join(lacking)}; the level always fails",
-                by_hand=(f"make {', '.join(lacking)}, or name the right device in that level",),
-            )
-
-
 def _check_startup_fencing(facts: Facts) -> Iterator[RuleResult]:
     if not facts.is_on("startup-fencing", default=True):
         yield Problem(
@@ -111,9 +111,9 @@ def _check_startup_fencing(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_fencing_timeout(facts: Facts) -> Iterator[RuleResult]:
     for device in facts.fence_devices:
-        if device.agent in ("fence_sbd", "external/sbd", "fence_watchdog"):
+        if fencing_levels.kind_of(device.agent) in WAITING_KINDS:
             continue
-        times = fence_times(facts, device)
+        times, prompt_s = find_needed_time(facts, device)
         limit, whose = fence_timeout(facts, device)
         if limit < times.most_s:
             wanted = int(-(-times.most_s // 10) * 10)
@@ -122,15 +122,16 @@ def _check_fencing_timeout(facts: Facts) -> Iterator[RuleResult]:
                 message="timeout too short: Pacemaker gives up while the agent still waits for the power, and the node "
                 "counts as not fenced",
                 chain=f"{times.chain} > {whose} {format_exact_seconds(limit)}",
-                yaml=f"nodes: fencing: options: {{pcmk_reboot_timeout: {wanted}s}}",
+                yaml=f"nodes: fencing: options: {{pcmk_reboot_timeout: {wanted}s, pcmk_off_timeout: {wanted}s}}",
                 commands=(f"pcs stonith update {device.id} pcmk_reboot_timeout={wanted}s pcmk_off_timeout={wanted}s",),
-                is_assumed=limit >= fence_time_of_prompt_power(facts, device),
+                is_assumed=limit >= prompt_s,
             )
 
 
 def _check_fencing_cycle(facts: Facts) -> Iterator[RuleResult]:
     for device in facts.fence_devices:
-        if device.params.get("method") == "cycle" and fence_action(facts, device) == "reboot":
+        is_switch = fencing_levels.kind_of(device.agent) != fencing_levels.PERMITS
+        if is_switch and device.params.get("method") == "cycle" and fence_action(facts, device) == "reboot":
             yield Problem(
                 subject=device.id,
                 message="reports success as soon as the controller accepts the command, even if the node stays on",
@@ -250,9 +251,6 @@ RULES = (
     Rule(id="fencing-stranger", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_stranger,
          looks_at="The nodes that a fence device is for.",
          why="A misspelt name leaves a node that cannot be fenced."),
-    Rule(id="fencing-level-stranger", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_level_stranger,
-         looks_at="The devices that a fencing level names.",
-         why="A level works only if all of its devices do."),
     Rule(id="startup-fencing", severity=ERROR, area=AREA, needs=(CIB,), find=_check_startup_fencing,
          looks_at="startup-fencing.",
          why="A node that has not joined yet may run guests."),

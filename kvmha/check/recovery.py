@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from kvmha.check.rule import CIB, RING, WARNING, Problem, Rule
-from kvmha.facts.fence_times import fence_timeout, fence_times
-from kvmha.policy import timing
+from kvmha.facts.fence_levels import list_levels
+from kvmha.policy import fencing_levels, timing
+from kvmha.policy.power_agents import SBD_AGENTS
 from kvmha.policy.timing import TimeRange
 
 TYPE_CHECKING = False
@@ -13,19 +14,23 @@ if TYPE_CHECKING:
 
     from kvmha.check.rule import RuleResult
     from kvmha.facts import Facts
+    from kvmha.policy.cluster_snapshot import NodeFenceDevice
 
 AREA = "recovery"
 
 
-def predict_recovery(facts: Facts, node: str) -> timing.Recovery | None:
-    """Return the predicted recovery after the loss of a node; None if corosync.conf or the CIB is not known."""
+def predict_recovery(facts: Facts, node: str, *, with_later_levels: bool = True) -> timing.Recovery | None:
+    """Return the predicted recovery after the loss of a node; None if corosync.conf or the CIB is not known.
+
+    Without the later levels, the worst case is that of a fencing whose devices all work.
+    """
     if facts.ring is None or facts.cib is None:
         return None
     device = facts.ring.quorum.device
     lost, chain = timing.detect_loss(
         facts.ring.totem, device.times if device and device.algorithm == "ffsplit" else None
     )
-    fencing = _fencing_time(facts, node)
+    fencing = _fencing_time(facts, node, with_later_levels=with_later_levels)
     if fencing is None:
         return timing.Recovery(lost=lost, fenced=None, guests=(), chain=f"{chain}; nothing fences {node}")
     least, most, how = fencing
@@ -46,34 +51,36 @@ def predict_recovery(facts: Facts, node: str) -> timing.Recovery | None:
     return timing.Recovery(lost=lost, fenced=fenced, guests=guests, chain=f"{chain}; {decided}; {how}")
 
 
-def _fencing_time(facts: Facts, node: str) -> tuple[float, float, str] | None:
+def _fencing_time(facts: Facts, node: str, *, with_later_levels: bool) -> tuple[float, float, str] | None:
     """Return the shortest and longest time of a node's fencing, delays included, and the calculation.
 
-    The longest is that of the first level; further levels are tried only if it fails, and are not included.
+    The longest is that of the last level, after all others have timed out.
     """
-    levels = facts.fencing_of(node)
-    wait = facts.watchdog_wait_s
-    if not levels:
-        return (wait, wait, f"watchdog {wait:g} s") if wait else None
-    least = most = 0.0
-    parts = []
-    for device in levels[0]:
-        delay, longest = device.delay_base_s(node), max(device.delay_base_s(node), device.delay_max_s)
-        if device.agent in ("fence_sbd", "external/sbd"):
-            msgwait = facts.sbd.msgwait_s if facts.sbd is not None else 2 * timing.SBD_WATCHDOG_S
-            least, most = least + delay + msgwait, most + longest + msgwait
-            parts.append(f"{device.id}: msgwait {msgwait:g} s")
-            continue
-        times = fence_times(facts, device)
-        worst = min(times.most_s, fence_timeout(facts, device)[0])
-        least, most = least + delay + times.least_s, most + longest + worst
-        waits = f"delay {delay:g} to {longest:g} + " if longest else ""
-        parts.append(f"{device.id}: {waits}{times.least_s:g} to {worst:g} s")
+    levels = list_levels(facts, node)
+    course = fencing_levels.predict_course(levels)
+    if course.level is None:
+        return None
+    parts = [f"{device.name}: waits {fencing_levels.failure_s(device):g} s for a crash" for device in course.failed]
+    parts += map(_describe_time, course.devices)
+    most = max(fencing_levels.worst_case_s(fencing_levels.without_reserve(levels)), course.least_s)
+    if with_later_levels and fencing_levels.worst_case_s(levels) > most:
+        most = fencing_levels.worst_case_s(levels)
+        parts.append(f"up to {most:g} s by a later level")
     # In a pair the survivor may be the node with the lower priority, which waits longer.
-    priority = facts.seconds("priority-fencing-delay", 0.0) if facts.is_pair else 0.0
+    is_delayed = facts.is_pair and fencing_levels.takes_priority_delay(levels)
+    priority = facts.seconds("priority-fencing-delay", 0.0) if is_delayed else 0.0
     if priority:
         parts.append(f"priority-fencing-delay 0 to {priority:g} s")
-    return least, most + priority, ", ".join(parts)
+    return course.least_s, most + priority, ", ".join(parts)
+
+
+def _describe_time(device: NodeFenceDevice) -> str:
+    if device.name == fencing_levels.WATCHDOG:
+        return f"watchdog {device.usual_s:g} s"
+    if device.agent in SBD_AGENTS:
+        return f"{device.name}: msgwait {device.usual_s:g} s"
+    waits = f"delay {device.delay_s:g} to {device.delay_most_s:g} + " if device.delay_most_s else ""
+    return f"{device.name}: {waits}{round(device.usual_s, 1):g} to {round(device.most_s, 1):g} s"
 
 
 def _check_recovery_limit(facts: Facts) -> Iterator[RuleResult]:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from kvmha.check.remedies import SETUP, set_property
 from kvmha.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
-from kvmha.description.configuration.fence_devices import WATCHDOG
 from kvmha.facts.fence_times import fence_timeout
 from kvmha.facts.from_files import sbd_facts
 from kvmha.policy import timing
+from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.policy.formats import format_exact_seconds
+from kvmha.policy.power_agents import SBD_AGENTS
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.fencing.sbd import node_name
 from kvmha.tools.pacemaker.cib.properties import version_of
@@ -39,7 +40,7 @@ def _used_sbd(facts: Facts) -> Iterator[tuple[Sbd | None, Unknown | None]]:
 
 
 def _longest_delay(facts: Facts) -> float:
-    devices = (device for device in facts.fence_devices if device.agent in ("fence_sbd", "external/sbd"))
+    devices = (device for device in facts.fence_devices if device.agent in SBD_AGENTS)
     return max((device.delay_max_s for device in devices), default=0.0)
 
 
@@ -107,16 +108,13 @@ def _check_sbd_watchdog_wait(facts: Facts) -> Iterator[RuleResult]:
 
 def _watchdog_levels(facts: Facts) -> Iterator[tuple[str, dict[str, float]]]:
     """Yield each level with a watchdog, and the timeouts of the devices that are tried before it."""
-    levels = facts.cib.levels if facts.cib else ()
-    for level in levels:
-        if WATCHDOG not in level.devices or not level.index.isdecimal():
-            continue
-        names = {
-            name for earlier in levels for name in earlier.devices
-            if earlier.target == level.target and earlier.index.isdecimal() and int(earlier.index) < int(level.index)
-        }  # fmt: skip
-        limits = {device.id: fence_timeout(facts, device)[0] for device in facts.fence_devices if device.id in names}
-        yield f"level {level.index} of {level.target}", limits
+    for node in facts.node_names:
+        earlier: set[str] = set()
+        for number, names in facts.topology_of(node).items():
+            if WATCHDOG in names:
+                devices = (device for device in facts.fence_devices if device.id in earlier)
+                yield f"level {number} of {node}", {device.id: fence_timeout(facts, device)[0] for device in devices}
+            earlier.update(names)
 
 
 def _check_sbd_watchdog_turn(facts: Facts) -> Iterator[RuleResult]:

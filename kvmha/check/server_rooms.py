@@ -8,10 +8,11 @@ import math
 
 from kvmha.check.drbd_configuration import PING_TIMEOUT_DS, TIMEOUT_DS, net_number
 from kvmha.check.rule import CIB, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, required_ring
+from kvmha.facts.fence_levels import list_levels
 from kvmha.facts.quorum_settings import quorum_settings
 from kvmha.policy import server_rooms
+from kvmha.policy.fencing_levels import ROOM_LOST, predict_course
 from kvmha.policy.network_links import normalize_address
-from kvmha.policy.power_agents import REMOTE_AGENTS
 from kvmha.remedy import advise_step
 
 TYPE_CHECKING = False
@@ -63,10 +64,7 @@ def _check_votes(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _can_be_fenced_from_outside(facts: Facts, node: str) -> bool:
-    levels = facts.fencing_of(node)
-    return facts.has_watchdog_fencing(node) or any(
-        all(each.agent in REMOTE_AGENTS for each in level) for level in levels
-    )
+    return predict_course(list_levels(facts, node), ROOM_LOST).level is not None
 
 
 def _check_fencing(facts: Facts) -> Iterator[RuleResult]:

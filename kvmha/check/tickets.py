@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.check.rule import CIB, ERROR, Problem, Rule, Unknown
-from kvmha.facts.fence_times import fence_timeout, fence_times
-from kvmha.policy import timing
+from kvmha.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
+from kvmha.facts.fence_levels import list_levels
+from kvmha.policy.fencing_levels import without_reserve, worst_case_s
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.policy.timing.recovery import DECIDE_MOST_S
 from kvmha.remedy import advise
@@ -53,28 +53,38 @@ def _check_ticket_overlap(facts: Facts) -> Iterator[RuleResult]:
             continue
         needed, chain = _longest_fencing(facts) if policy == "fence" else _longest_stop(facts, constraint)
         if ticket.acquire_after < needed:
-            yield Problem(
-                subject=ticket.name,
-                message="the other site may take the ticket before this site has released the resources, which then "
-                "run twice",
-                chain=f"acquire-after {format_exact_seconds(ticket.acquire_after)} < {chain}",
-                yaml=f"booth: tickets: {{acquire_after: {int(needed // 10 + 1) * 10}}}",
-                by_hand=(f"acquire-after = {int(needed // 10 + 1) * 10}   # in booth.conf, at all sites",),
-            )
+            yield _describe_overlap(ticket, needed, chain)
 
 
-def _longest_fencing(facts: Facts) -> tuple[float, str]:
+def _check_later_levels(facts: Facts) -> Iterator[RuleResult]:
+    for constraint, ticket, unknown in _ticket_constraints(facts):
+        if unknown:
+            yield unknown
+        if ticket is not None and constraint.loss_policy == "fence":
+            needed, chain = _longest_fencing(facts, with_later_levels=True)
+            if _longest_fencing(facts)[0] <= ticket.acquire_after < needed:
+                problem = _describe_overlap(ticket, needed, chain)
+                yield problem.replace(message=f"if a fence device fails, {problem.message}")
+
+
+def _describe_overlap(ticket: BoothTicket, needed: float, chain: str) -> Problem:
+    return Problem(
+        subject=ticket.name,
+        message="the other site may take the ticket before this site has released the resources, which then run twice",
+        chain=f"acquire-after {format_exact_seconds(ticket.acquire_after)} < {chain}",
+        yaml=f"booth: tickets: {{acquire_after: {int(needed // 10 + 1) * 10}}}",
+        by_hand=(f"acquire-after = {int(needed // 10 + 1) * 10}   # in booth.conf, at all sites",),
+    )
+
+
+def _longest_fencing(facts: Facts, *, with_later_levels: bool = False) -> tuple[float, str]:
     """Return the longest time of a node's fencing, and the calculation."""
     worst, which = 0.0, "a watchdog"
     for node in facts.node_names:
-        for device in [device for level in facts.fencing_of(node)[:1] for device in level]:
-            delay = max(device.delay_base_s(node), device.delay_max_s)
-            if device.agent in ("fence_sbd", "external/sbd"):
-                most = facts.sbd.msgwait_s if facts.sbd is not None else 2 * timing.SBD_WATCHDOG_S
-            else:
-                most = min(fence_times(facts, device).most_s, fence_timeout(facts, device)[0])
-            if delay + most > worst:
-                worst, which = delay + most, device.id
+        levels = list_levels(facts, node) if with_later_levels else without_reserve(list_levels(facts, node))
+        if worst_case_s(levels) > worst:
+            worst = worst_case_s(levels)
+            which = ", then ".join(" and ".join(level.names) for level in levels)
     worst = max(worst, facts.watchdog_wait_s)
     needed = DECIDE_MOST_S + worst
     return needed, f"decision {DECIDE_MOST_S:g} + fencing by {which} {worst:g} = {needed:g} s"
@@ -142,6 +152,9 @@ RULES = (
     Rule(id="ticket-overlap", severity=ERROR, area=AREA, needs=(CIB,), find=_check_ticket_overlap,
          looks_at="acquire-after of each ticket against the fencing, or the stop, of the ticket's resources.",
          why="boothd(8): in this time the site that lost a ticket releases its resources."),
+    Rule(id="ticket-later-level", severity=WARNING, area=AREA, needs=(CIB,), find=_check_later_levels,
+         looks_at="acquire-after against a fencing by the last level.",
+         why="The levels before it time out first."),
     Rule(id="ticket-retries", severity=ERROR, area=AREA, find=_check_ticket_retries,
          looks_at="timeout times retries of each ticket against its renewal.",
          why="boothd(8) requires the retries to end before the next renewal."),

@@ -5,6 +5,10 @@ from __future__ import annotations
 from kvmha.facts import fence_times
 from kvmha.policy import fencing_levels
 from kvmha.policy.cluster_snapshot import NodeFenceDevice
+from kvmha.policy.network_links import normalize_address
+from kvmha.policy.power_agents import BMC_AGENTS
+from kvmha.record import Record
+from kvmha.tools.fencing import fence_agent
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -13,6 +17,23 @@ if TYPE_CHECKING:
     from kvmha.facts.fence_times import QueryTime
     from kvmha.facts.records import Facts, FenceDevice
     from kvmha.policy.fencing_levels import Level
+
+UNIT_OPTIONS = ("ipport", "udpport", "switch", "systems_uri", "systems-uri", "target")
+"""Options that tell several strips or controllers at one address apart."""
+
+USUAL_PORTS = ("161", "443", "623")
+"""Of SNMP, HTTPS and IPMI: the same whether they are written or not."""
+
+
+class Outlet(Record):
+    """What a device switches: an outlet of a strip, or a controller, which has no plug."""
+
+    address: str
+    unit: tuple[str, ...]
+    plug: str
+
+    def __str__(self) -> str:
+        return f"{self.address} {self.plug}".strip()
 
 
 def list_levels(
@@ -31,7 +52,7 @@ def list_levels(
         if users and any(set(users) <= set(device.banned) for device in configured):
             continue
         for device in configured:
-            timed = _build_device(facts, device, node, asked.get(device.id), is_alone=len(names) == 1)
+            timed = _build_device(facts, device, node, asked.get(device.id))
             devices.append(timed.replace(level=number, is_alternative=is_alternative))
         if fencing_levels.WATCHDOG in names:
             devices.append(fencing_levels.watchdog_device(number, facts.watchdog_wait_s))
@@ -43,17 +64,36 @@ def get_configured(facts: Facts, devices: Iterable[NodeFenceDevice]) -> tuple[Fe
     return tuple(facts.fence_device(device.name) for device in devices if device.name != fencing_levels.WATCHDOG)
 
 
-def _build_device(
-    facts: Facts, device: FenceDevice, node: str, query_time: QueryTime | None, *, is_alone: bool
-) -> NodeFenceDevice:
-    duration = fence_times.predict_duration(facts, device, query_time, is_alone=is_alone)
+def list_acting(facts: Facts, node: str) -> tuple[FenceDevice, ...]:
+    """Return the devices of all levels that do something to a node, with their options."""
+    return get_configured(facts, (device for level in list_levels(facts, node) for device in level.acting))
+
+
+def list_outlets(device: FenceDevice, node: str) -> tuple[Outlet, ...]:
+    """Return what a device switches for a node, by its options, its map, or the node's name; none without address."""
+    if not device.address:
+        return ()
+    configured = next((device.params[name] for name in fence_agent.PLUG_OPTIONS if device.params.get(name)), "")
+    plugs = configured or fence_agent.parse_host_map(device.params).get(node, "")
+    plugs = plugs or ("" if device.agent in BMC_AGENTS else node)
+    values = (device.params.get(name, "") for name in UNIT_OPTIONS)
+    unit = tuple("" if value in USUAL_PORTS else value for value in values)
+    address = normalize_address(device.address).lower()
+    return tuple(
+        Outlet(address=address, unit=unit, plug=str(int(plug)) if plug.isdecimal() else plug)
+        for plug in map(str.strip, plugs.split(","))
+    )
+
+
+def _build_device(facts: Facts, device: FenceDevice, node: str, query_time: QueryTime | None) -> NodeFenceDevice:
+    duration = fence_times.predict_duration(facts, device, node, query_time)
     return NodeFenceDevice(
         name=device.id,
         agent=device.agent,
         delay_s=device.delay_base_s(node),
         delay_most_s=max(device.delay_base_s(node), device.delay_max_s),
         steered=device.steered_delay,
-        unsteered=_list_configured_delays(device, node) if device.steered_delay else None,
+        unsteered=_list_delays(device.as_configured(), node) if device.steered_delay else None,
         agent_delay_s=device.agent_delay_s,
         usual_s=duration.usual_s,
         off_s=duration.off_s,
@@ -63,6 +103,6 @@ def _build_device(
     )
 
 
-def _list_configured_delays(device: FenceDevice, node: str) -> tuple[float, float]:
-    delay_s = device.configured_delay_s(node)
+def _list_delays(device: FenceDevice, node: str) -> tuple[float, float]:
+    delay_s = device.delay_base_s(node)
     return delay_s, max(delay_s, device.delay_max_s)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from kvmha.policy import fencing_levels, timing
-from kvmha.policy.fencing_proof import parse_node_trials
+from kvmha.policy import fencing_levels, level_tests, timing
+from kvmha.policy.fencing_proof import FencePath, parse_node_trials
 from kvmha.policy.median import median
 from kvmha.policy.power_agents import SBD_AGENTS
+from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -19,9 +20,17 @@ PROMPT_LOOKS = 5
 KDUMP_WAIT_S = 60.0
 """fence_kdump(8): how long it waits for the crash kernel's message, unless its option ``timeout`` says otherwise."""
 
-CONVERSATIONS = 5
-"""Calls that a reboot of fence-agents makes: look, switch off, look, switch on, look (lib/fencing.py, set_power_fn);
-a monitor makes one."""
+SWITCH_CALLS = 2
+"""Calls of an agent for "off" or "on" after its first look: switch, and look (lib/fencing.py, set_power_fn)."""
+
+REDFISH_SWITCH_CALLS = 3
+"""fence_redfish reads where to post before it switches."""
+
+REDFISH_STATUS_CALLS = 3
+"""Without systems_uri it searches the system in two requests, once in each run. A look is one request."""
+
+CYCLE_HEADROOM = 1.5
+"""How many times as long as in its measured power cycle a device must be allowed to take."""
 
 AGENT_START_SHARE, AGENT_START_MOST_S = 0.7, 0.7
 """How much of a monitor is the fence agent's own start, Python and its libraries, which comes once in each run, where
@@ -53,9 +62,15 @@ def fence_action(facts: Facts, device: FenceDevice) -> str:
     return device.params.get(f"pcmk_{wanted}_action", wanted)
 
 
+def is_remapped(facts: Facts, device: FenceDevice) -> bool:
+    """Tell whether a device shares a level: it is then run for ``off``, and after the others once more for ``on``."""
+    topologies = (facts.topology_of(node) for node in facts.node_names)
+    return any(len(names) > 1 and device.id in names for topology in topologies for names in topology.values())
+
+
 def fence_timeout(facts: Facts, device: FenceDevice) -> tuple[float, str]:
     """Return the timeout of one run of a device in seconds, and the option that sets it."""
-    wanted = facts.property_("stonith-action", "reboot")
+    wanted = "off" if is_remapped(facts, device) else facts.property_("stonith-action", "reboot")
     own = facts.fence_limit_s(device, wanted)
     if own is not None:
         return own, f"pcmk_{wanted}_timeout"
@@ -63,21 +78,58 @@ def fence_timeout(facts: Facts, device: FenceDevice) -> tuple[float, str]:
 
 
 def fence_times(facts: Facts, device: FenceDevice) -> timing.AgentTimes:
-    """Return how long one fencing by a device takes, from its options and from its measured trials."""
+    """Return how long one run of a device takes, from its options and from its measured trials."""
     query_seconds = [
         max(min(trial.seconds) - trial.start_s, 0.0)
         for trial in _list_trials(facts)
         if trial.device == device.id and trial.is_good and trial.seconds and trial.start_s is not None
     ]
-    return timing.agent_times(
-        device.agent, device.params, facts.agents.get(device.agent), action=fence_action(facts, device),
-        look_s=min(query_seconds, default=0.0),
-    )  # fmt: skip
+    return _time_run(facts, device, look_s=min(query_seconds, default=0.0) / _count_status_calls(device))
 
 
-def fence_time_of_prompt_power(facts: Facts, device: FenceDevice) -> float:
-    """Return the seconds that a fencing needs if the machine obeys at once, and not at the agent's last look."""
-    return fence_times(facts, device.replace(params={**device.params, "power_timeout": str(PROMPT_LOOKS)})).most_s
+def _time_run(facts: Facts, device: FenceDevice, *, look_s: float) -> timing.AgentTimes:
+    action = "off" if is_remapped(facts, device) else fence_action(facts, device)
+    return timing.agent_times(device.agent, device.params, facts.agents.get(device.agent), action=action, look_s=look_s)
+
+
+def find_needed_time(facts: Facts, device: FenceDevice) -> tuple[timing.AgentTimes, float]:
+    """Return the time that a device's timeout has to allow, and what it needs even if the machine obeys at once."""
+    measured = [off_s for node in facts.member_names if (off_s := measured_off_s(facts, device, node)) is not None]
+    if not measured:
+        prompt = device.replace(params={**device.params, "power_timeout": str(PROMPT_LOOKS)})
+        return fence_times(facts, device), fence_times(facts, prompt).most_s
+    switches = 2 if fence_action(facts, device) == "reboot" and not is_remapped(facts, device) else 1
+    run_s = device.agent_delay_s + switches * max(measured)
+    times = _time_run(facts, device, look_s=0.0)
+    if CYCLE_HEADROOM * run_s > times.most_s:
+        chain = f"{CYCLE_HEADROOM:g} x {run_s:.1f} s by its measured power cycle = {CYCLE_HEADROOM * run_s:.1f} s"
+        times = times.replace(most_s=CYCLE_HEADROOM * run_s, chain=chain)
+    return times, run_s
+
+
+def options_digest(device: FenceDevice) -> str:
+    """Return a word for what a device is reached by, and how it knows its targets: another one after a change.
+
+    Secrets are left out: who may read this word may not be allowed to know them, and could try them by it.
+    """
+    import hashlib
+
+    params = {
+        name: value
+        for name, value in device.params.items()
+        if (not name.startswith("pcmk_") or name in ("pcmk_host_map", "pcmk_host_argument")) and not is_secret(name)
+    }
+    return hashlib.sha256(repr((device.agent, sorted(params.items()))).encode()).hexdigest()[:8]
+
+
+def measured_off_s(facts: Facts, device: FenceDevice, node: str) -> float | None:
+    """Return the seconds in which a device, as it is now, has switched a node off in a test; None if it has not."""
+    nodes = facts.cib.nodes if facts.cib is not None else ()
+    tests = level_tests.parse_tests(node, next((each.attributes for each in nodes if each.name == node), {}))
+    if not tests:
+        return None
+    path = FencePath(device=device.id, target=node, node="", options=options_digest(device))
+    return level_tests.find_off_times(tests, (path,)).get((device.id, node))
 
 
 def _list_trials(facts: Facts) -> tuple[FenceTrial, ...]:
@@ -103,33 +155,37 @@ def measured_query_times(facts: Facts) -> dict[str, QueryTime]:
     return times_by_device
 
 
-def predict_duration(facts: Facts, device: FenceDevice, query_time: QueryTime | None, *, is_alone: bool) -> Duration:
-    """Return what a device takes, alone in its level or as one of several."""
+def predict_duration(facts: Facts, device: FenceDevice, node: str, query_time: QueryTime | None) -> Duration:
+    """Return what a device takes to fence a node: by its power cycle, else by a question to it, else by its options."""
     timeout_s = fence_timeout(facts, device)[0]
-    if not is_alone:
-        # Each device of such a level is asked for "off".
-        timeout_s = facts.fence_limit_s(device, "off") or facts.seconds("stonith-timeout", timing.STONITH_TIMEOUT_S)
     limit_s = max(timeout_s, 1.0)
     kind = fencing_levels.kind_of(device.agent)
     if device.agent in SBD_AGENTS:
         wait_s = facts.sbd.msgwait_s if facts.sbd is not None else timing.msgwait_s(timing.SBD_WATCHDOG_S)
         return Duration(usual_s=wait_s, most_s=wait_s, timeout_s=timeout_s)
     if kind == fencing_levels.CONFIRMS:
-        wait_s = min(kdump_wait_s(device), limit_s)
+        wait_s = min(_kdump_wait_s(device), limit_s)
         return Duration(usual_s=wait_s, most_s=wait_s, timeout_s=timeout_s)
     if kind == fencing_levels.PERMITS:
-        return Duration(usual_s=timing.FENCE_CALL_S, most_s=limit_s, timeout_s=timeout_s)
+        return Duration(usual_s=device.agent_delay_s + timing.FENCE_CALL_S, most_s=limit_s, timeout_s=timeout_s)
     action = fence_action(facts, device)
+    off_s = _estimate_s(facts, device, "off", query_time)
+    on_s = max(_estimate_s(facts, device, action, query_time) - off_s, 0.0)
+    measured_s = measured_off_s(facts, device, node)
+    if measured_s is not None:
+        off_s = device.agent_delay_s + measured_s
+    runs = 2 if action == "reboot" and is_remapped(facts, device) else 1
+    most_s = runs * min(max(fence_times(facts, device).most_s, off_s + on_s), limit_s)
     return Duration(
-        usual_s=_estimate_s(facts, device, action, query_time),
-        off_s=_estimate_s(facts, device, "off", query_time) if action == "reboot" else None,
-        most_s=min(fence_times(facts, device).most_s, limit_s),
+        usual_s=off_s + on_s,
+        off_s=off_s if on_s else None,
+        most_s=most_s,
         timeout_s=timeout_s,
-        is_measured=query_time is not None,
+        is_measured=query_time is not None or measured_s is not None,
     )
 
 
-def kdump_wait_s(device: FenceDevice) -> float:
+def _kdump_wait_s(device: FenceDevice) -> float:
     """Return how long fence_kdump waits for the message of a crash kernel."""
     text = device.params.get("timeout", "")
     return float(text) if text.isdecimal() else KDUMP_WAIT_S
@@ -140,10 +196,17 @@ def _estimate_s(facts: Facts, device: FenceDevice, action: str, query_time: Quer
     least_s = timing.agent_times(device.agent, device.params, facts.agents.get(device.agent), action=action).least_s
     if query_time is None:
         return least_s
-    calls = CONVERSATIONS if action == "reboot" else CONVERSATIONS - 2
+    switches = 2 if action == "reboot" else 1
+    calls = switches * (REDFISH_SWITCH_CALLS if device.agent == "fence_redfish" else SWITCH_CALLS)
     start_s = min(query_time.asked_s * AGENT_START_SHARE, AGENT_START_MOST_S)
     if query_time.start_s is not None:
         start_s = min(query_time.start_s, query_time.asked_s)
     # What it waits by its options stays; only the guess of how long a call takes is replaced by what one took.
-    waits_s = least_s - timing.FENCE_CALL_S * (2 if action == "reboot" else 1)
-    return max(waits_s, 0.0) + start_s + calls * (query_time.asked_s - start_s)
+    waits_s = max(least_s - timing.FENCE_CALL_S * switches, 0.0)
+    return waits_s + query_time.asked_s + calls * (query_time.asked_s - start_s) / _count_status_calls(device)
+
+
+def _count_status_calls(device: FenceDevice) -> int:
+    """Return how many requests a question for the power makes."""
+    knows_system = device.params.get("systems_uri") or device.params.get("systems-uri")
+    return REDFISH_STATUS_CALLS if device.agent == "fence_redfish" and not knows_system else 1

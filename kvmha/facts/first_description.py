@@ -30,14 +30,12 @@ def draft(facts: Facts, ring: Ring) -> str:
     for node in ring.nodes:
         addresses = json.dumps([address for _, address in sorted(node.addresses)])
         lines += [f"  - name: {json.dumps(node.name)}", f"    addresses: {addresses}", "    fencing:"]
-        levels = facts.fencing_of(node.name)
-        lines += [line for level in levels for device in level for line in _device_lines(device, node.name)]
-        if any(len(level) > 1 for level in levels):
-            lines.append("    # Several of these act together in one level: see fencing in the manual of cluster.yaml.")
+        for number, level in enumerate(facts.fencing_of(node.name), 1):
+            lines += [line for device in level for line in _device_lines(device, node.name, number)]
     return HEAD + "\n".join(lines) + "\n"
 
 
-def _device_lines(device: FenceDevice, node: str) -> Iterator[str]:
+def _device_lines(device: FenceDevice, node: str, level: int) -> Iterator[str]:
     """Yield a device without what says whom it fences, and when: the templates set that."""
     options = {name: value for name, value in device.params.items() if not name.startswith("pcmk_") and name != "delay"}
     plug = parse_host_map(device.params).get(node)
@@ -47,4 +45,6 @@ def _device_lines(device: FenceDevice, node: str) -> Iterator[str]:
         for name, value in options.items()
     )
     yield f"      - agent: {json.dumps(device.agent)}  # {device.id}"
+    if level > 1:
+        yield f"        level: {level}"
     yield f"        options: {{{', '.join(pairs)}}}"

@@ -58,6 +58,8 @@ class FenceDevice(Record):
     """Nodes that may not use it: those for which its score is negative (pacemaker-fenced.c)."""
     configured_delay: str = ""
     """pcmk_delay_base as configured; in ``params`` it may be overridden."""
+    configured_delay_max: str = ""
+    """The same for pcmk_delay_max."""
     steered_delay: str = ""
     """The value that overrides it for the node of a pair that is to survive; empty if there is none."""
     monitor_s: float = 0.0
@@ -65,21 +67,27 @@ class FenceDevice(Record):
 
     def delay_base_s(self, node: str) -> float:
         """Return the fixed delay before it fences a node; pcmk_delay_base may have one for each node."""
-        return self._limit_delay_s(_delay_s(self.params.get("pcmk_delay_base", ""), node))
-
-    def configured_delay_s(self, node: str) -> float:
-        """Return the fixed delay as configured."""
-        return self._limit_delay_s(_delay_s(self.configured_delay, node))
-
-    def _limit_delay_s(self, delay_s: float) -> float:
-        """Return a fixed delay as the fencer cuts it to pcmk_delay_max (schedule_stonith_command)."""
+        delay_s = _delay_s(self.params.get("pcmk_delay_base", ""), node)
+        # The fencer cuts it to pcmk_delay_max (schedule_stonith_command).
         return min(delay_s, self.delay_max_s or delay_s)
+
+    def as_configured(self) -> FenceDevice:
+        """Return it without the delay that was laid over it for the survivor of a pair."""
+        if not self.steered_delay:
+            return self
+        delays = {"pcmk_delay_base": self.configured_delay, "pcmk_delay_max": self.configured_delay_max}
+        return self.replace(params={**self.params, **delays}, steered_delay="")
 
     @property
     def agent_delay_s(self) -> float:
         """The fence agent's own delay, which is a whole number without a unit."""
         text = self.params.get("delay", "")
         return float(text) if text.isdecimal() else 0.0
+
+    @property
+    def address(self) -> str:
+        """Its address or name in the network; empty if it has none, as sbd."""
+        return self.params.get("ip") or self.params.get("ipaddr", "")
 
     def can_fence(self, node: str) -> bool:
         """Tell whether Pacemaker would use it for a node."""
@@ -459,6 +467,7 @@ def _fence_device(cib: Cib, resource: Resource) -> FenceDevice:
         has_monitor=bool(monitors),
         banned=tuple(name for name, score in scores.items() if score < 0),
         configured_delay=resource.params.get("pcmk_delay_base", ""),
+        configured_delay_max=resource.params.get("pcmk_delay_max", ""),
         steered_delay=resource.steering.get("pcmk_delay_base", ""),
         monitor_s=max((parse_timeout_ms(operation.timeout) or 0 for operation in monitors), default=0) / 1000.0,
     )

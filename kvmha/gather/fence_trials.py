@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.facts import facts_from_files
-from kvmha.facts.fence_times import fence_timeout
+from kvmha.facts.fence_times import fence_timeout, options_digest
 from kvmha.host import CommandError, CommandTimeout
-from kvmha.policy import fencing_proof, level_tests
+from kvmha.policy import fencing_proof
 from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
-from kvmha.policy.secret_names import is_secret
 from kvmha.tools.fencing import fence_agent
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_attribute
@@ -69,32 +68,10 @@ def nodes_powered_on_later(facts: Facts) -> frozenset[str]:
     return frozenset(" ".join(lists).split())
 
 
-def options_digest(device: FenceDevice) -> str:
-    """Return a word for what a device is reached by, and how it knows its targets: another one after a change.
-
-    Secrets are left out: who may read this word may not be allowed to know them, and could try them by it.
-    """
-    import hashlib
-
-    params = {
-        name: value
-        for name, value in device.params.items()
-        if (not name.startswith("pcmk_") or name in ("pcmk_host_map", "pcmk_host_argument")) and not is_secret(name)
-    }
-    return hashlib.sha256(repr((device.agent, sorted(params.items()))).encode()).hexdigest()[:8]
-
-
 def recorded_trials(facts: Facts) -> tuple[FenceTrial, ...]:
     """Return what all nodes have written down of their trials."""
     nodes = facts.cib.nodes if facts.cib is not None else ()
     return fencing_proof.parse_node_trials({node.name: node.attributes for node in nodes})
-
-
-def recorded_off_times(facts: Facts) -> dict[tuple[str, str], float]:
-    """Return by device and target the seconds of the agent's action ``off`` in a power cycle that has passed."""
-    nodes = facts.cib.nodes if facts.cib is not None else ()
-    tests = [test for node in nodes for test in level_tests.parse_tests(node.name, node.attributes)]
-    return level_tests.find_off_times(tests, fence_paths(facts)) if tests else {}
 
 
 def try_paths(

@@ -185,7 +185,7 @@ def _race_winner(
 
 def seconds_until_fenced(snapshot: ClusterSnapshot, by: tuple[str, ...], targets: tuple[str, ...]) -> float:
     """Return how many seconds one half waits and works until the other one is off."""
-    courses = [fencing_levels.predict_course(fencing_levels.list_levels(snapshot, name)) for name in targets]
+    courses = [fencing_levels.predict_usual_course(snapshot, name) for name in targets]
     if any(course.level is None for course in courses):
         return math.inf
     return max((course.off_s for course in courses), default=0.0) + priority_delay(snapshot, by, targets)

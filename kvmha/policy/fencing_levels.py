@@ -16,7 +16,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
@@ -108,6 +108,11 @@ class Level(Record):
         return self.of_kind(SWITCHES, UNKNOWN)
 
     @property
+    def acting(self) -> tuple[NodeFenceDevice, ...]:
+        """The devices that do something to the node."""
+        return self.of_kind(SWITCHES, RESETS, ISOLATES, UNKNOWN)
+
+    @property
     def has_watchdog(self) -> bool:
         """Whether it waits for the node's own watchdog, without a disk."""
         return any(device.agent == WATCHDOG_AGENT for device in self.devices)
@@ -148,6 +153,16 @@ class Course(Record):
         return sum(device.delay_s for device in self.tried)
 
     @property
+    def wait_s(self) -> float:
+        """All that it waits by the configuration alone: the fixed delays, those of the agents, and for a crash."""
+        return self.delay_s + sum(device.agent_delay_s for device in self.tried) + self._crash_wait_s
+
+    @property
+    def first_device(self) -> NodeFenceDevice | None:
+        """The device that is run first."""
+        return min(self.tried, key=lambda device: device.level, default=None)
+
+    @property
     def chance_s(self) -> float:
         """What random delays add at most."""
         return sum(device.delay_most_s - device.delay_s for device in self.tried)
@@ -155,8 +170,7 @@ class Course(Record):
     @property
     def least_s(self) -> float:
         """When it ends at best: a device without power may fail at once, but one that only confirms always waits."""
-        waits_s = sum(failure_s(device) for device in self.failed if kind_of(device.agent) == CONFIRMS)
-        return self.delay_s + waits_s + sum(device.usual_s for device in (*self.passed, *self.devices))
+        return self.delay_s + self._crash_wait_s + sum(device.usual_s for device in (*self.passed, *self.devices))
 
     @property
     def usual_s(self) -> float:
@@ -178,7 +192,16 @@ class Course(Record):
     @property
     def off_s(self) -> float:
         """When the node is off, without random delays; it runs until the last device has switched."""
-        return self._level_begins_s + sum(device.delay_s + _off_s(device) for device in self.devices)
+        return self._level_begins_s + sum(device.delay_s for device in self.devices) + self.switching_s
+
+    @property
+    def switching_s(self) -> float:
+        """The part of ``off_s`` in which the devices that fence the node work."""
+        return sum(map(_off_s, self.devices))
+
+    @property
+    def _crash_wait_s(self) -> float:
+        return sum(failure_s(device) for device in self.failed if kind_of(device.agent) == CONFIRMS)
 
     @property
     def _level_begins_s(self) -> float:
@@ -226,6 +249,12 @@ def worst_case_s(levels: Iterable[Level], lost: Collection[str] = NODE_LOST) -> 
     return worst_s
 
 
+def without_reserve(levels: Sequence[Level]) -> Sequence[Level]:
+    """Return the levels that are tried while all devices work."""
+    level = predict_course(levels).level
+    return levels if level is None else levels[: levels.index(level) + 1]
+
+
 def takes_priority_delay(levels: Iterable[Level]) -> bool:
     """Tell whether priority-fencing-delay counts: Pacemaker drops it for each level but 1, even if that is missing."""
     first = next(iter(levels), None)
@@ -235,6 +264,11 @@ def takes_priority_delay(levels: Iterable[Level]) -> bool:
 def find_switching_level(levels: Iterable[Level]) -> Level | None:
     """Return the first level that has power switches."""
     return next((level for level in levels if level.switches), None)
+
+
+def predict_usual_course(snapshot: ClusterSnapshot, name: str) -> Course:
+    """Return how the fencing of a node goes that hangs or is cut off."""
+    return predict_course(list_levels(snapshot, name))
 
 
 def watchdog_device(level: int, wait_s: float) -> NodeFenceDevice:

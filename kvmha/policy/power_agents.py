@@ -25,7 +25,7 @@ CONTROLLER_AGENTS = (
     "fence_ilo3", "fence_ilo3_ssh", "fence_ilo4_ssh", "fence_ilo5_ssh", "fence_ilo_mp", "fence_ilo_ssh", "fence_rsa",
     "fence_rsb", "external/ipmi",
 )  # fmt: skip
-"""The fence agents of all management controllers, also of those that are not known to switch a node on again."""
+"""The fence agents of all management controllers. POWER_AGENTS does not grow with them: that would change devices."""
 
 STRIP_AGENTS = (
     "fence_apc", "fence_apc_snmp", "fence_cyberpower_ssh", "fence_eaton_snmp", "fence_eaton_ssh", "fence_emerson",
@@ -46,11 +46,6 @@ POWER_ON_ALERT = "/usr/lib/kvmha/power-on"
 
 POWER_ON_NODES = "power_on"
 """The alert's option that names the nodes which it is for."""
-
-
-def needs_mains(agent: str) -> bool:
-    """Tell whether a fence agent fails for a host without mains: it talks to the host, or to its controller."""
-    return agent in (*CONTROLLER_AGENTS, "fence_kdump")
 
 
 def power_on_error(agents: Iterable[str]) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy import action_times, failover, timing
+from kvmha.policy import action_times, fencing_levels, timing
 from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
@@ -48,8 +48,12 @@ def _find_waits(snapshot: ClusterSnapshot, node: str) -> Iterator[tuple[float, s
         delay_ms = timing.TRANSITION_DELAY_MS
         saved_s = timing.decision_time(0.0).usual_s - timing.decision_time(delay_ms / 1000).usual_s
         yield saved_s, f"the property transition-delay={delay_ms}ms spares Pacemaker a pause of {saved_s:.1f} s"
-    known = snapshot.node(node)
-    for device in failover.first_level(known) if known is not None else ():
+    course = fencing_levels.predict_usual_course(snapshot, node)
+    for device in course.failed:
+        wait_s = fencing_levels.failure_s(device)
+        message = f"{device.name} waits {wait_s:g} s for a crash of {node} before the next level is tried"
+        yield wait_s, f"{message}; its pcmk_reboot_timeout limits that"
+    for device in course.tried:
         message = (
             f"{device.name} waits {device.delay_s:g} s before it fences {node}, so that two nodes do not fence each "
             "other; "
@@ -58,10 +62,9 @@ def _find_waits(snapshot: ClusterSnapshot, node: str) -> Iterator[tuple[float, s
 
 
 def _find_slow_fencing(snapshot: ClusterSnapshot, node: str, seconds: float) -> Iterator[tuple[float, str]]:
-    known = snapshot.node(node)
-    devices = failover.first_level(known) if known is not None else ()
-    usual_s = sum(device.delay_s + device.usual_s for device in devices)
-    if devices and _is_slow(seconds, usual_s):
+    course = fencing_levels.predict_usual_course(snapshot, node)
+    usual_s = course.least_s
+    if course.level is not None and course.level.switches and _is_slow(seconds, usual_s):
         remedy = advise(f"kvmha fence prove --node {node}", "tries its fence devices")
         yield seconds - usual_s, with_remedy(f"fencing took {seconds:.1f} s instead of {usual_s:.1f} s", remedy)
 

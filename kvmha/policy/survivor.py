@@ -16,13 +16,14 @@ from kvmha.policy.failover import (
     UP_TO_DATE_SCORE,
     WARNING,
     Caution,
-    first_level,
     node_priority,
     priority_delay,
     quorum_settings,
     seconds_until_fenced,
     why_not_fence,
 )
+from kvmha.policy.failover import first_level as first_level
+from kvmha.policy.fencing_levels import predict_usual_course
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -148,6 +149,10 @@ def _obstacles(snapshot: ClusterSnapshot, choice: SurvivorChoice | None) -> Iter
     for node in snapshot.members:
         if not node.fencing:
             yield _obstacle("no-device", node.name, f"{node.name} has no fence device that could be delayed")
+        elif (course := predict_usual_course(snapshot, node.name)).level is None:
+            yield _obstacle("no-device", node.name, f"no fencing level of {node.name} succeeds while it runs")
+        elif course.first_device not in node.fencing:
+            yield _obstacle("no-device", node.name, f"{node.name} is fenced by its watchdog, which cannot be delayed")
     ill = {device.name for node in snapshot.members for device in node.fencing} & _failed_fence_devices(snapshot)
     for name in sorted(ill):
         yield _obstacle("fence-device-failed", name, f"the fence device {name} has failed (fix it first)")
@@ -200,14 +205,13 @@ def preferred_node(snapshot: ClusterSnapshot) -> SurvivorChoice | None:
         for criterion, mine, theirs in zip(CRITERIA, ranks[best], ranks[rival])
         if mine != theirs
     )
-    node = snapshot.node(best)
-    devices = first_level(node) if node is not None else ()
+    first = predict_usual_course(snapshot, best).first_device
     return SurvivorChoice(
         node=best,
         rival=rival,
         reasons=reasons or ("the nodes differ only in their names",),
         delay_s=math.ceil(_needed_delay(without_survivor_delays(snapshot), best, rival)),
-        device=devices[0].name if devices else "",
+        device=first.name if first in _fence_devices(snapshot, best) and first is not None else "",
     )
 
 
@@ -251,29 +255,29 @@ def _without_survivor_delay(device: NodeFenceDevice) -> NodeFenceDevice:
 
 def head_start_seconds(snapshot: ClusterSnapshot, node: str, rival: str) -> float:
     """Return how long after a node has fenced its rival the rival would have begun to fence it; negative: before."""
-    target = snapshot.node(node)
-    devices = first_level(target) if target is not None else ()
-    waits = devices[0].delay_s if devices else math.inf
+    course = predict_usual_course(snapshot, node)
+    waits = course.begins_s if course.level is not None else math.inf
     return waits + priority_delay(snapshot, (rival,), (node,)) - _latest_fencing_end(snapshot, node, rival)
 
 
 def _latest_fencing_end(snapshot: ClusterSnapshot, node: str, rival: str) -> float:
     """Return when a node has fenced its rival at the latest, as far as delays go."""
-    target = snapshot.node(rival)
-    chance = sum(device.delay_most_s - device.delay_s for device in first_level(target)) if target is not None else 0.0
-    return seconds_until_fenced(snapshot, (node,), (rival,)) + chance
+    return seconds_until_fenced(snapshot, (node,), (rival,)) + predict_usual_course(snapshot, rival).chance_s
 
 
 def _least_delay(snapshot: ClusterSnapshot, node: str, rival: str) -> float:
     """Return the least delay of the rival's fencing with which the node's own is over before."""
     lands = _latest_fencing_end(snapshot, node, rival)
+    course = predict_usual_course(snapshot, node)
     # A rival that nothing can fence is a brake of its own, and no number.
-    return lands - priority_delay(snapshot, (rival,), (node,)) if math.isfinite(lands) else 0.0
+    if not math.isfinite(lands) or course.first_device is None:
+        return 0.0
+    other_waits_s = course.begins_s - course.first_device.delay_s
+    return lands - priority_delay(snapshot, (rival,), (node,)) - other_waits_s
 
 
 def _needed_delay(snapshot: ClusterSnapshot, node: str, rival: str) -> float:
-    target = snapshot.node(rival)
-    usual = sum(device.usual_s for device in first_level(target)) if target is not None else 0.0
+    usual = predict_usual_course(snapshot, rival).switching_s
     return max(_least_delay(snapshot, node, rival) + usual * (HEADROOM - 1) + RACE_MARGIN_S, RACE_MARGIN_S)
 
 
@@ -285,6 +289,9 @@ def _delay_setting(snapshot: ClusterSnapshot, choice: SurvivorChoice, now: Mappi
     if kept is not None and least <= kept <= choice.delay_s + TOO_LONG_S:
         return now[choice.device]
     delays: dict[str, float] = {choice.node: choice.delay_s}
+    if kept is not None and f"{choice.node}:{choice.delay_s:g}s" in now[choice.device].split(";"):
+        # It is written, but pcmk_delay_max cuts it, which 0.3.0 left in force. Another value renews the block.
+        delays[choice.node] += 1
     for device in _fence_devices(without_survivor_delays(snapshot), choice.rival):
         if device.name == choice.device:
             # One device for both: the rival's fencing keeps what was configured for it.

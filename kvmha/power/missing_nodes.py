@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError
-from kvmha.facts import facts_from_files
+from kvmha.facts import facts_from_files, fence_levels
 from kvmha.gather import fence_trials
 from kvmha.gather.cluster_source import QUERY_TIMEOUT_S, read_text_file
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.nodes.members import read_node_names
+from kvmha.policy.fencing_levels import UNKNOWN
 from kvmha.policy.fencing_proof import OFF, ON
-from kvmha.policy.power_agents import POWER_AGENTS
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.fencing.fence_agent import STATUS
 from kvmha.tools.pacemaker import cib
@@ -71,12 +71,14 @@ class ClusterNodes:
         Raises NoDeviceAnswers.
         """
         errors = []
-        for level in self.facts.fencing_of(node):
-            if all(device.agent in POWER_AGENTS and self.here not in device.banned for device in level):
+        for level in fence_levels.list_levels(self.facts, node, users=(self.here,)):
+            # A device that is not known to switch may have the host's other cable.
+            if level.switches and not level.of_kind(UNKNOWN):
+                devices = fence_levels.get_configured(self.facts, level.switches)
                 try:
-                    return fence_trials.switch_devices(self._host, self.facts, level, node, STATUS), level
+                    return fence_trials.switch_devices(self._host, self.facts, devices, node, STATUS), devices
                 except DEVICE_ERRORS as error:
-                    errors.append(f"{level[0].id}: {error}")
+                    errors.append(f"{devices[0].id}: {error}")
         raise NoDeviceAnswers(
             f"{node}: no fence device reports its power state ({'; '.join(errors) or 'none switches it'})"
         )

@@ -5,10 +5,12 @@ from __future__ import annotations
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.description import primary_role
 from kvmha.description.guest_sizes import can_migrate
+from kvmha.facts.fence_levels import list_levels
 from kvmha.facts.records import GUEST_AGENT
 from kvmha.gather import fence_trials, unwritable_files
 from kvmha.policy import fencing_proof, guest_state
 from kvmha.policy.address_ranges import is_in_network
+from kvmha.policy.fencing_levels import NODE_LOST
 from kvmha.policy.network_links import split_zone
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
@@ -73,7 +75,8 @@ def why_no_fencing(context: MigrationContext, facts: Facts, target: str) -> str:
     """Return why this node can use none of the levels that fence another one."""
     paths = [path for path in fence_trials.fence_paths(facts) if (path.node, path.target) == (context.here, target)]
     errors = _try_paths(context, facts, paths)
-    is_possible = any(all(device.id not in errors for device in level) for level in facts.fencing_of(target))
+    levels = (level for level in list_levels(facts, target) if level.find_failing(NODE_LOST) is None)
+    is_possible = any(errors.keys().isdisjoint(level.names) for level in levels)
     return "" if is_possible else "; ".join(errors.values()) or "it has no fence device"
 
 

@@ -90,7 +90,8 @@ def _drbd_layer(facts: Facts, node: str, layer: StorageLayer) -> StorageLayer:
     policy = fencing_policy(resource)
     if policy != "resource-and-stonith":
         return layer.replace(wait_s=0.0, setting=f"DRBD with fencing {policy}")
-    recoveries = [predict_recovery(facts, peer) for peer in resource.hosts if peer != node]
+    # A stop, a lost peer and a failed fence device at once are more than its timeout has to allow for.
+    recoveries = [predict_recovery(facts, peer, with_later_levels=False) for peer in resource.hosts if peer != node]
     fenced_s = max((each.fenced.most_s for each in recoveries if each is not None and each.fenced), default=0.0)
     seconds = max(peer_lost_s(resource), fenced_s) + HANDLER_S
     return layer.replace(wait_s=seconds, setting=f"DRBD until its peer is fenced, up to {seconds:.0f} s")

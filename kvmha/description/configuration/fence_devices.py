@@ -7,6 +7,7 @@ from kvmha.description.configuration.parts import Part
 from kvmha.description.configuration.settings import device_timeout_s, sbd_fencing_time_s, time_before_watchdog_s
 from kvmha.description.fields.nodes import LATER
 from kvmha.policy import power_agents, timing
+from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.tools.fencing.fence_agent import PLUG_OPTIONS
 from kvmha.tools.pacemaker.cib import Alert, FencingLevel, Location, Operation, Resource
 
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
     from kvmha.description.fields import ClusterDescription, Sbd
 
 SBD_DEVICE = "fence-sbd"
-WATCHDOG = "watchdog"
-"""Pacemaker's name for a node's own watchdog in a fencing level (pacemaker-fenced)."""
 
 POWER_ON_TIMEOUT = "360s"
 """Time for both attempts, each with a query of the cluster and a fence agent that times out."""
@@ -46,6 +45,16 @@ def fence_device_parts(description: ClusterDescription) -> tuple[Part, ...]:
 
 def fencing_levels(description: ClusterDescription) -> tuple[FencingLevel, ...]:
     """Return the fencing levels; none if each node has one device, which Pacemaker finds by itself."""
+    by_node = _arrange_levels(description)
+    if all(sum(map(len, levels.values())) == 1 for levels in by_node.values()):
+        return ()
+    return tuple(
+        FencingLevel(id=f"fl-{node}-{index}", target=node, index=str(index), devices=tuple(levels[index]))
+        for node, levels in by_node.items() for index in sorted(levels)
+    )  # fmt: skip
+
+
+def _arrange_levels(description: ClusterDescription) -> dict[str, dict[int, list[str]]]:
     by_node: dict[str, dict[int, list[str]]] = {node.name: {} for node in description.nodes}
     for device in fence_devices(description):
         by_node[device.node].setdefault(device.level, []).append(device.id)
@@ -54,12 +63,19 @@ def fencing_levels(description: ClusterDescription) -> tuple[FencingLevel, ...]:
         for node_levels in by_node.values():
             last = max(node_levels, default=0) + 1
             node_levels.setdefault(sbd.level or last, []).append(SBD_DEVICE if sbd.devices else WATCHDOG)
-    if all(sum(map(len, levels.values())) == 1 for levels in by_node.values()):
-        return ()
-    return tuple(
-        FencingLevel(id=f"fl-{node}-{index}", target=node, index=str(index), devices=tuple(levels[index]))
-        for node, levels in by_node.items() for index in sorted(levels)
-    )  # fmt: skip
+    return by_node
+
+
+def _find_delayed(description: ClusterDescription) -> str:
+    """Return the device that waits, so that the first node of a pair survives if both count the same; or nothing.
+
+    It is the one that is tried first, and no other: the fencer adds up the delays of all devices that it runs, while
+    priority-fencing-delay counts once.
+    """
+    if not is_pair(description) or not description.timing.fencing_delay:
+        return ""
+    levels = _arrange_levels(description)[description.nodes[0].name]
+    return levels[min(levels)][0] if levels else ""
 
 
 def nodes_powered_on_later(description: ClusterDescription) -> tuple[str, ...]:
@@ -92,11 +108,8 @@ def power_on_alerts(description: ClusterDescription) -> tuple[Alert, ...]:
 
 def _fence_device_part(device: PlacedDevice, description: ClusterDescription) -> Part:
     params = {"pcmk_host_list": device.node, **device.options}
-    delay = description.timing.fencing_delay
-    # If both nodes of a pair count the same, the first one survives.
-    is_first = device.node == description.nodes[0].name
-    if is_pair(description) and is_first and delay and "pcmk_delay_base" not in device.options:
-        params["pcmk_delay_base"] = _format_delays({device.node: delay})
+    if device.id == _find_delayed(description) and "pcmk_delay_base" not in device.options:
+        params["pcmk_delay_base"] = _format_delays({device.node: description.timing.fencing_delay})
     sbd, devices_time_s = description.sbd, time_before_watchdog_s(description)
     if sbd and devices_time_s > timing.STONITH_TIMEOUT_S and "pcmk_reboot_timeout" not in device.options:
         # Without this, each device could use up stonith-timeout, which is the sum for all of them.
@@ -118,9 +131,8 @@ def _sbd_part(sbd: Sbd, description: ClusterDescription) -> Part:
     nodes = [node.name for node in description.nodes]
     params = {"pcmk_host_list": " ".join(nodes), "devices": ",".join(sbd.devices),
               "pcmk_reboot_timeout": timeout, "pcmk_off_timeout": timeout}  # fmt: skip
-    delay = description.timing.fencing_delay
-    if is_pair(description) and delay:
-        params["pcmk_delay_base"] = _format_delays({nodes[0]: delay, nodes[1]: 0})
+    if _find_delayed(description) == SBD_DEVICE:
+        params["pcmk_delay_base"] = _format_delays({nodes[0]: description.timing.fencing_delay, nodes[1]: 0})
     primitive = Resource(id=SBD_DEVICE, agent="stonith:fence_sbd", params=params, operations=OPERATIONS)
     return Part(title=f"fence device {SBD_DEVICE}", primitive=primitive)
 

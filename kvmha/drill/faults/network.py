@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.drill.faults import corosync_links as of_links
 from kvmha.drill.faults.plan import COMMAND_TIMEOUT_S, NFT_TABLE, Fault, FaultPlan, resolve_name
 from kvmha.errors import UserError
+from kvmha.facts.fence_levels import list_acting
 from kvmha.gather import fence_trials
 from kvmha.nodes import own_name
 from kvmha.tools.corosync import corosync_conf
@@ -194,11 +195,8 @@ def _device_addresses(host: Host, target: str) -> dict[str, str]:
     """Return the addresses of all devices that fence a node, or any node, by the device; nothing for one without."""
     facts = fence_trials.gather_facts(host)
     targets = (target,) if target else facts.member_names
-    devices = [device for name in targets for level in facts.fencing_of(name) for device in level]
-    return {
-        f"{device.id} ({device.agent})": device.params.get("ip") or device.params.get("ipaddr", "")
-        for device in devices
-    }
+    devices = [device for name in targets for device in list_acting(facts, name)]
+    return {f"{device.id} ({device.agent})": device.address for device in devices}
 
 
 def _resolve_devices(host: Host, names: dict[str, str]) -> list[str]:

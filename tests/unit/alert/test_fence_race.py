@@ -7,7 +7,6 @@ import signal
 import socket
 import subprocess
 import threading
-from types import SimpleNamespace
 
 import pytest
 
@@ -18,13 +17,16 @@ from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.network_links import Link
 from kvmha.tools.network import network_path
 from tests.fakes import FakeHost
+from tests.unit.check import examples
 
 DEVICE = FenceDevice(id="d", agent="fence_test", params={}, targets=None, is_enabled=True, has_monitor=True, banned=())
 
 
 @pytest.mark.parametrize(("delays", "loser"), [("", "n2"), ("n1:5s", "n2"), ("n1:5s;n2:9s", "n1")])
 def test_exactly_one_node_gives_way(delays, loser):
-    facts = SimpleNamespace(fencing_of=lambda _node: [[DEVICE.replace(params={"pcmk_delay_base": delays})]])
+    change = examples.Change(cib=(('value="5s"', f'value="{delays}"'), ('list" value="n1"', 'list" value="n1 n2"')))
+    shared = ('index="1" devices="fence-n2"', 'index="1" devices="fence-n1"')
+    facts = examples.facts("pair", change.replace(cib=(*change.cib, shared)))
     snapshot = ClusterSnapshot(nodes=(Node(name="n1"), Node(name="n2")), resources=())
     sides = (("n1", "n2"), ("n2", "n1"))
     assert [here for here, peer in sides if fence_race.is_to_lose(facts, snapshot, here, peer)] == [loser]

@@ -49,6 +49,10 @@ def meta(device, name, value):
     return cib(mark, f"        {block}</meta_attributes>\n{mark}")
 
 
+def agent(device, name):
+    return cib(f'id="{device}" class="stonith" type="fence_ipmilan"', f'id="{device}" class="stonith" type="{name}"')
+
+
 def sbd_unit(limit):
     return fields(units=(*UNITS, SystemdUnit(name="sbd.service", is_installed=True, start_timeout_s=limit)))
 
@@ -114,6 +118,26 @@ BREAKS = {
         cib('index="2" devices="power-n3"', 'index="3" devices="power-n3"'),
         # What is left to fence the node is its own controller.
         ("fencing-power",),
+    ),
+    "fencing-no-effect": ("three", agent("fence-n3", "fence_heuristics_ping"), None, ()),
+    "fencing-isolates": ("three", agent("fence-n3", "fence_scsi"), agent("fence-n3", "fence_virsh"), ()),
+    "fencing-one-cable": (
+        "three",
+        cib('name="plug" value="3"', 'name="plug" value="3,03"'),
+        cib('name="plug" value="3"', 'name="plug" value="03"'),
+        (),
+    ),
+    "fencing-level-mixed": (
+        "three",
+        cib('index="1" devices="fence-n3"', 'index="1" devices="fence-n3,power-n3"'),
+        None,
+        (),
+    ),
+    "fencing-delay-sum": (
+        "pair",
+        option("power-n1", "pcmk_delay_base", "4s"),
+        option("power-n1", "pcmk_delay_base", "3s"),
+        (),
     ),
     "startup-fencing": ("three", prop("startup-fencing", "false"), prop("startup-fencing", "true"), ()),
     # fence_ipmilan: login 5 + off (2 + 20) + on (2 + 20) = 49 s.

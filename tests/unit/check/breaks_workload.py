@@ -537,6 +537,13 @@ BREAKS = {
         "ticket",
         booth("acquire-after = 2m", "acquire-after = 92"),
         booth("acquire-after = 2m", "acquire-after = 93"),
+        ("ticket-later-level",),
+    ),
+    # 3 + delay 5 + the controller's timeout 60 + 45 of the strip.
+    "ticket-later-level": (
+        "ticket",
+        booth("acquire-after = 2m", "acquire-after = 112"),
+        booth("acquire-after = 2m", "acquire-after = 113"),
         (),
     ),
     # 10 x (5 + 1) = 60 s.

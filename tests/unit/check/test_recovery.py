@@ -17,20 +17,24 @@ def test_fencing_by_a_controller_is_between_its_least_and_its_timeouts():
     assert recovery.lost.most_s == 6.6
     # Off and on: twice one second and power_wait 2; at the worst login 5 and twice 2 + 20.
     assert recovery.fenced.least_s == pytest.approx(recovery.lost.least_s + DECIDE_LEAST_S + DELAY_S + 6)
-    assert recovery.fenced.most_s == pytest.approx(6.6 + DECIDE_MOST_S + DELAY_S + 49)
+    assert "49 s, up to 105 s by a later level" in recovery.chain
+    # The controller times out, and then the strip takes login 5 and twice 20.
+    assert recovery.fenced.most_s == pytest.approx(6.6 + DECIDE_MOST_S + DELAY_S + 60 + 45)
+    working = predict_recovery(examples.facts("three"), "n1", with_later_levels=False)
+    assert working.fenced.most_s == pytest.approx(6.6 + DECIDE_MOST_S + DELAY_S + 49)
 
 
 def test_a_timeout_of_the_device_bounds_its_fencing():
     change = breaks_fencing.option("fence-n1", "pcmk_reboot_timeout", "12s")
     recovery = predict_recovery(examples.facts("three", change), "n1")
-    assert recovery.fenced.most_s == pytest.approx(6.6 + DECIDE_MOST_S + DELAY_S + 12)
+    assert recovery.fenced.most_s == pytest.approx(6.6 + DECIDE_MOST_S + DELAY_S + 12 + 45)
 
 
 def test_delays_of_a_pair_count_for_the_node_that_they_favour():
     first, second = (predict_recovery(examples.facts("pair"), node) for node in ("n1", "n2"))
     assert first.fenced.least_s == pytest.approx(second.fenced.least_s + 5)
     # Either node may be the one that counts more when it dies.
-    assert second.fenced.most_s == pytest.approx(6.6 + DECIDE_MOST_S + DELAY_S + 49 + 10)
+    assert second.fenced.most_s == pytest.approx(6.6 + DECIDE_MOST_S + DELAY_S + 60 + 45 + 10)
 
 
 def test_a_disk_takes_msgwait_always():

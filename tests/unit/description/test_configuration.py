@@ -145,15 +145,18 @@ def test_a_pair_has_a_favourite_and_clusters_that_can_vote_have_none():
 
 def test_the_delay_is_said_with_its_node_because_pacemaker_logs_an_error_for_a_bare_time():
     # fenced_commands.c of 2.1.2 to 3.0.1: "pcmk_delay_base: empty value in mapping" for each word without a colon.
-    text = PAIR + "sbd: {devices: [/dev/sdx], watchdog_timeout: 30}\n"
-    for device in ("fence-n1", "fence-sbd"):
+    for device, level in (("fence-n1", 3), ("fence-sbd", 1)):
+        text = (
+            PAIR.replace("fence_ipmilan", "fence_ipmilan, level: 2") + f"sbd: {{devices: [/dev/sdx], level: {level}}}\n"
+        )
         words = part(text, device).primitive.params["pcmk_delay_base"].split(";")
         assert all(word.partition(":")[0] in ("n1", "n2") and word.endswith("s") for word in words), words
 
 
 def test_a_node_whose_name_begins_with_the_other_ones_keeps_its_own_delay():
     # The same code compares as many letters as the mapping has, and takes the first that fits: n1 would stand for n12.
-    text = PAIR.replace("n2", "n12") + "sbd: {devices: [/dev/sdx], watchdog_timeout: 30}\n"
+    text = PAIR.replace("n2", "n12").replace("fence_ipmilan", "fence_ipmilan, level: 2")
+    text += "sbd: {devices: [/dev/sdx], level: 1}\n"
     assert part(text, "fence-sbd").primitive.params["pcmk_delay_base"] == "n12:0s;n1:2s"
 
 
@@ -187,7 +190,7 @@ def test_a_poison_pill_comes_last_and_has_the_time_it_needs():
     ]  # fmt: skip
     params = part(text, "fence-sbd").primitive.params
     assert params["devices"] == "/dev/sdx,/dev/sdy,/dev/sdz"
-    assert params["pcmk_delay_base"] == "n1:2s;n2:0s"
+    assert "pcmk_delay_base" not in params, "the controller has waited already"
     # msgwait is twice the watchdog's time.
     assert int(params["pcmk_reboot_timeout"][:-1]) > 60 * 1.2
     assert int(properties(text)["stonith-timeout"][:-1]) > 60 * 1.2

@@ -19,6 +19,9 @@ BLOCK_SUFFIX = "-kvmha-survivor"
 
 DELAY_OPTION = "pcmk_delay_base"
 
+LIMIT_OPTION = "pcmk_delay_max"
+"""The fencer cuts a fixed delay to it, unless it is 0 (fenced_commands.c: schedule_stonith_command)."""
+
 
 def set_delays(root: Element, delays: Mapping[str, str]) -> None:
     """Lay these delays over those of the fence devices that are named, and take ours away from all others."""
@@ -32,7 +35,11 @@ def set_delays(root: Element, delays: Mapping[str, str]) -> None:
             editor.remove(block)
         if wanted is not None:
             name = f"{device}{BLOCK_SUFFIX}"
-            editor.add_block(root, primitive, "instance_attributes", name, "INFINITY", {DELAY_OPTION: wanted})
+            values = {DELAY_OPTION: wanted}
+            limits = primitive.findall(f"instance_attributes/nvpair[@name='{LIMIT_OPTION}']")
+            if limits or primitive.get("template"):
+                values[LIMIT_OPTION] = "0"
+            editor.add_block(root, primitive, "instance_attributes", name, "INFINITY", values)
 
 
 def _is_ours(block: Element) -> bool:
