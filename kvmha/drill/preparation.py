@@ -7,7 +7,7 @@ from kvmha.drill import catalogue, drill_order
 from kvmha.drill.cluster_watch import ClusterNames
 from kvmha.drill.context import DrillInputs
 from kvmha.errors import UserError, no_such
-from kvmha.gather import cluster_source, preconditions, service_targets
+from kvmha.gather import cluster_source, node_report, preconditions, service_targets
 from kvmha.gather.cluster_source import ClusterFiles
 from kvmha.gather.guest_identity import read_guest_identity
 from kvmha.nodes.access import NodeAccess
@@ -54,6 +54,8 @@ def prepare_drill(request: DrillRequest, host: Host) -> Prepared:
         source = cluster_source.load(files, host, folder, remedy="run it on a node of the cluster")
         snapshot = source.read(source.text, "").replace(at=host.wall_clock())
         snapshot = _with_pending(snapshot, source)
+        undeclared = [node.name for node in snapshot.members if node.memory_mib is None]
+        snapshot = node_report.with_reported_memory(snapshot, node_report.query_reports(host, undeclared))
         check_own_name(access.here, [node.name for node in snapshot.members])
         order = drill_order.make_order(request, drill, snapshot, host, access.here)
         expected = drill_order.predict(host, source, drill, order, folder)

@@ -25,10 +25,11 @@ from kvmha.tools.pacemaker.cib import node_status, simulated_events
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from kvmha.facts import Facts
     from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
     from kvmha.tools.pacemaker.cib import Document, Element
 
 ATTRIBUTE, VERSION = "kvmha-node-facts", 1
@@ -37,6 +38,9 @@ TIMEOUT_S = 5.0
 
 MAX_LENGTH = 60_000
 """Characters of the longest report: half of what Pacemaker's daemons take in one message."""
+
+HOST_MIB = 2048
+"""The memory that is left to a host which has not declared any for its guests; a small one keeps a quarter."""
 
 
 class NodeReport(Record):
@@ -77,6 +81,18 @@ def query_reports(host: Host, nodes: Sequence[str]) -> dict[str, NodeReport]:
             if values["version"] == VERSION and -CLOCK_AHEAD_S <= host.wall_clock() - values["at"] <= FRESH_S:
                 reports[node] = NodeReport(at=values["at"], facts=parse_node_facts(values["facts"]).replace(node=node))
     return reports
+
+
+def with_reported_memory(snapshot: ClusterSnapshot, reports: Mapping[str, NodeReport]) -> ClusterSnapshot:
+    """Return the cluster in which a node that declares no memory has what it reports, less the host's share."""
+
+    def complete(node: Node) -> Node:
+        total_mib = reports[node.name].facts.memory_mib if node.name in reports else None
+        if node.memory_mib is not None or not total_mib:
+            return node
+        return node.replace(memory_mib=total_mib - min(HOST_MIB, total_mib // 4))
+
+    return snapshot.replace(nodes=tuple(map(complete, snapshot.nodes)))
 
 
 def without_ended_silence(document: Document, answering: Collection[str]) -> Document:

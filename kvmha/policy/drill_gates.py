@@ -217,7 +217,7 @@ def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
 
 def _room_gate(snapshot: ClusterSnapshot) -> Gate:
     plans = placement.n_plus_one(snapshot)
-    remedy = "" if plans.holds else "free some capacity, or set the sizes of the guests (utilization hv_memory)"
+    remedy = {True: "", False: "free some capacity", None: "set the missing size (utilization hv_memory)"}[plans.holds]
     return Gate(name=ROOM, is_open=plans.holds is True, said=plans.said, remedy=remedy)
 
 

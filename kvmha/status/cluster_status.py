@@ -118,6 +118,7 @@ def gather_status(
         scheduler.source = source = source.replace(document=document)
         snapshot = source.read(source.text, answers.state).replace(at=host.wall_clock())
         snapshot = cluster_source.with_live_state(snapshot, source.status)
+        snapshot = node_report.with_reported_memory(snapshot, live.reports)
         starting = _starting_resources(scheduler, snapshot)
         of_libvirt = _without_changed(live.libvirt, snapshot, source.status)
         here = own_name(host, (node.name for node in source.status.nodes)) if source.status is not None else ""

@@ -6,11 +6,13 @@ import json
 
 from kvmha.policy import survivor
 from kvmha.pools import stored_samples
+from kvmha.tools.pacemaker.cib import editor
 from tests.sim import pair
 from tests.sim.guests import STOP
 from tests.sim.test_dead_links import linked_pair
 from tests.sim.test_status import Status, run
 from tests.sim.tools import timers
+from tests.sim.verbs.adopt import adopted
 
 
 def find_point(world, name):
@@ -92,3 +94,24 @@ def test_the_check_asks_the_other_node_and_says_if_ssh_does_not_reach_it():
     world.nodes["n1"].missing_programs = {"ssh"}
     assert "n2: cannot reach the node" in world.kvmha("n1", "cluster check --live", rc=0).out
     world.nodes["n1"].missing_programs = set()
+
+
+def test_nobody_has_to_declare_the_memory_that_the_nodes_report():
+    """As in a cluster that pcs has built. Each node has 64 GiB."""
+
+    def remove_memory(root):
+        settings = "//nvpair[@name='placement-strategy' or @name='kvmha-description']"
+        for element in root.xpath(f"//nodes//utilization | {settings}"):
+            editor.remove(element)
+
+    world = adopted()
+    pair.edit_cib(world, remove_memory)
+    for name in world.nodes:
+        run(world, name, "rm", "-f", "/etc/kvmha/cluster.yaml")
+        world.kvmha(name, "cluster facts --publish", rc=0)
+    assert (find_point(world, "room")["level"], find_point(world, "room")["remedy"]) == ("well", "")
+    assert {node["memory_mib"] for node in Status(world).values["room"]} == {62 * 1024}
+    gates = json.loads(world.kvmha("n1", "drill plan power-cut --node n2 --json").out)["gates"]
+    assert [gate["is_open"] for gate in gates if gate["name"] == "room"] == [True]
+    run(world, "n3", "crm_attribute", "--node", "n3", "--utilization", "--name", "hv_memory", "--update", "512")
+    assert [node["memory_mib"] for node in Status(world).values["room"]] == [62 * 1024, 62 * 1024, 512]
