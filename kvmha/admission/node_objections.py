@@ -16,6 +16,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.libvirt import is_waiting_for_memory
+from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_process
 
@@ -145,6 +146,6 @@ def _judge(name: str, new: Definition, nodes: Sequence[OtherNode]) -> Iterator[s
 
 
 def _describe(missing: str) -> str:
-    if missing.startswith("secret "):
+    if missing.startswith(SECRET):
         return f"{missing} (virsh secret-define and secret-set-value there)"
     return f"file {missing}" if missing.startswith("/") else missing

@@ -15,13 +15,10 @@ if TYPE_CHECKING:
     from kvmha.host import Host
 
 
-def install_firmware(host: Host, planned: GuestChange, files: Mapping[str, bytes]) -> list[str]:
-    """Give all nodes the guest's UEFI variables and TPM; return a sentence on each thing to know.
-
-    Raises CommandError.
-    """
+def install_firmware(host: Host, planned: GuestChange, files: Mapping[str, bytes]) -> guest_files.FirmwareNotes:
+    """Give all nodes the guest's UEFI variables and TPM. Raises CommandError."""
     if not files:
-        return []
+        return guest_files.FirmwareNotes()
     # They say how the libvirt of other nodes is reached.
     resource = cib.parse(render.render_guests(planned.after)).resource(planned.name)
     try:

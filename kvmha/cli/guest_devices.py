@@ -55,7 +55,7 @@ def list_interfaces(args: argparse.Namespace, host: Host) -> int:
     live = query_cluster(host)
     guest = overview.query_guest(host, live, safety.query_status(host), args.guest)
     shown = details.query_details(host, live, guest, overview.read_definition(host, live, guest)).interfaces
-    waiting = [line for line in guest.waiting if line.startswith(("interface ", "not known"))]
+    waiting = overview.list_waiting_interfaces(guest)
     if args.json:
         print(json.dumps({"guest": guest.name, "interfaces": plain(shown), "waiting": waiting}))
         return 0

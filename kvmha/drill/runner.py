@@ -14,7 +14,7 @@ from kvmha.host import SIGTERM, CommandError
 from kvmha.interruption import InterruptHandler
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
-from kvmha.outages import drill_store
+from kvmha.outages import drill_records, drill_store
 from kvmha.outages.drill_records import ABORTED, BROKEN, ERROR, LATE, PASSED, SURVIVED, UNDISTURBED, DrillOrder, Outcome
 from kvmha.outages.write_check import Writers
 from kvmha.tools.network.service_clients import Clients
@@ -72,7 +72,7 @@ class DrillRunner:
             watcher = context.watcher = cluster_watch.ClusterWatch(self.host, streams, self.inputs.known)
             context.baseline = self._take_baseline(watcher, streams, writers)
             context.offsets = dict(streams.offsets)
-            context.log_event("begins")
+            context.log_event(drill_records.BEGINS)
             result, message = self._inject_and_recover()
             written = writers.stop_and_verify()
             breaches = evaluation.find_lost_records(written, self.host.wall_clock())

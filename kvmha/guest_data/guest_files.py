@@ -12,6 +12,7 @@ from kvmha.firmware.copies import MAX_BYTES
 from kvmha.firmware.paths import NVRAM, TPM_FOLDER, TPM_STATES
 from kvmha.firmware.state import GuestFirmware
 from kvmha.gather.guest_processes import libvirt_uri
+from kvmha.record import Record
 from kvmha.storage import guest_user
 from kvmha.tools.domain import parse_identity
 
@@ -23,6 +24,18 @@ if TYPE_CHECKING:
     from kvmha.policy.stored_backups import Backup
 
 FILE_LIMIT = 30.0
+
+
+class FirmwareNotes(Record):
+    """What there is to know after a restore of firmware, in sentences."""
+
+    restored: tuple[str, ...] = ()
+    lacking: tuple[str, ...] = ()
+    not_copied: tuple[str, ...] = ()
+
+    def list_all(self) -> list[str]:
+        """Return them in the order in which they are printed."""
+        return [*self.restored, *self.lacking, *self.not_copied]
 
 
 def read_guest_files(host: Host, definition: str, *, has_run: bool = True) -> dict[str, bytes]:
@@ -68,23 +81,21 @@ def refuse_firmware(backup: Backup, files: Mapping[str, bytes]) -> None:
 
 def restore_firmware(
     host: Host, guest: str, params: Mapping[str, str], definition: str, files: Mapping[str, bytes]
-) -> list[str]:
-    """Make a backup's variables and TPM those of a stopped guest; return a sentence on each thing to know.
-
-    Raises OSError, CommandError.
-    """
+) -> FirmwareNotes:
+    """Make a backup's variables and TPM those of a stopped guest. Raises OSError, CommandError."""
     wanted, local = paths.parse_paths(definition), paths.find_local_paths(host, definition)
     restored = {name: files[name] for name in wanted if name in files}
-    notes = [f"{paths.describe(restored)} restored"] if restored else []
+    notes = FirmwareNotes(restored=(f"{paths.describe(restored)} restored",) if restored else ())
     if lacking := wanted.keys() - restored.keys():
-        notes.append(f"{paths.describe(lacking)} not in the backup, and not changed")
+        notes = notes.replace(lacking=(f"{paths.describe(lacking)} not in the backup, and not changed",))
     for name in restored.keys() - local.keys():
         _write_shared_file(host, wanted[name], restored[name])
     if restored.keys() & local.keys():
         firmware = _firmware(host, guest, params, definition, local)
         kept = firmware.read_current()[0] if local.keys() - restored.keys() else {}
         missed = firmware.replace({**kept, **{name: restored[name] for name in local if name in restored}})
-        notes += [f"{firmware.what} not copied to {node}: {reason}" for node, reason in missed.items()]
+        not_copied = tuple(f"{firmware.what} not copied to {node}: {reason}" for node, reason in missed.items())
+        notes = notes.replace(not_copied=not_copied)
     return notes
 
 

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 LIBVIRT_TIMEOUT_S = 5.0
 
+NOT_KNOWN = "not known: "
+
 IN_CLUSTER, IN_LIBVIRT = "cluster", "libvirt"
 
 
@@ -128,8 +130,13 @@ def _number(text: str | None) -> int | None:
     return int(text) if text is not None and text.isdecimal() else None
 
 
+def list_waiting_interfaces(guest: GuestOverview) -> list[str]:
+    """Return what waits for the next start and concerns, or may concern, a network interface."""
+    return [line for line in guest.waiting if line.startswith((next_start.INTERFACE, NOT_KNOWN))]
+
+
 def _read_answer(answer: tuple[str, ...] | BaseException) -> tuple[str, ...]:
-    return (f"not known: {answer}",) if isinstance(answer, BaseException) else answer
+    return (f"{NOT_KNOWN}{answer}",) if isinstance(answer, BaseException) else answer
 
 
 def _waiting_changes(host: Host, params: Mapping[str, str], node: str, kept: StoredDefinition) -> tuple[str, ...]:

@@ -365,9 +365,7 @@ class _Import:
             trial = trial_boot.boot_copy(guest, copy, self._order.timeout_s)
             self._options.report(format_proof(self._name, trial, "its new disks"))
             has_failed = not trial.has_passed or bool(copy.probe and not trial.service)
-        notes = arrival_files.install_firmware(self._host, planned, self._files)
-        notes = [note for note in notes if " not copied to " in note]
-        for note in notes:
+        for note in arrival_files.install_firmware(self._host, planned, self._files).not_copied:
             self._options.warn(f"{self._name}: {note}")
         self._note_order(self._stamp, has_passed=self._order.is_tried and not has_failed)
         return self._finish(guest.add_stopped(xml)).replace(trial=trial, has_failed_trial=has_failed)

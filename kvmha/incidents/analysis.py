@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kvmha.incidents.store import IncidentMoment
 from kvmha.outages import outage_history
-from kvmha.outages.drill_records import Recovery
+from kvmha.outages.drill_records import BEGINS, Recovery
 from kvmha.policy import action_times, protection, recovery_savings, stopped_resources
 from kvmha.policy.cluster_snapshot import ADDRESS, GUEST
 from kvmha.policy.formats import format_count
@@ -77,12 +77,12 @@ def find_drill(lines: Iterable[LogLine], since: float, until: float = float("inf
         drill = line.fields.get("DRILL", "")
         if isinstance(drill, str) and drill:
             spans.setdefault(drill, []).append(line)
-    spans = {drill: own for drill, own in spans.items() if own[0].at <= until or not own[0].text.endswith(" begins")}
+    spans = {drill: own for drill, own in spans.items() if own[0].at <= until or not own[0].text.endswith(BEGINS)}
     # A single line is its end if it began before the first line that was read.
     running = [
         drill
         for drill, own in spans.items()
-        if (len(own) == 1 and own[0].text.endswith(" begins")) or any(line.at >= since for line in own)
+        if (len(own) == 1 and own[0].text.endswith(BEGINS)) or any(line.at >= since for line in own)
     ]
     return running[-1] if running else ""
 

@@ -9,6 +9,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+BEGINS = "begins"
+"""The last word of a drill's first line in the journal. Nodes of other versions write it too: it never changes."""
+
 NODE, GUEST, CLUSTER = "NODE", "GUEST", "CLUSTER"
 """What a drill is aimed at."""
 

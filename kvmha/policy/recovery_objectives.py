@@ -97,11 +97,12 @@ def _compare_recovery(guest: GuestProtection, measured: list[MeasuredRecovery], 
         count=len(measured),
         age_s=now - last.at if last is not None else None,
     )
-    verdict, message = _judge_recovery(entry, guest.said)
+    verdict, message = _judge_recovery(entry, guest)
     return entry.replace(verdict=verdict, said=message)
 
 
-def _judge_recovery(entry: RecoveryObjective, why: str) -> tuple[str, str]:
+def _judge_recovery(entry: RecoveryObjective, guest: GuestProtection) -> tuple[str, str]:
+    why = guest.said
     if entry.limit_s is None:
         return NOT_PROMISED, why if entry.foretold_s is None else ""
     if entry.foretold_s is not None and entry.foretold_s > entry.limit_s:
@@ -109,8 +110,7 @@ def _judge_recovery(entry: RecoveryObjective, why: str) -> tuple[str, str]:
     if entry.last_s is not None and entry.last_s > entry.limit_s:
         return BREAKS, f"the last time it took {entry.last_s:.1f} s"
     if entry.foretold_s is None:
-        is_broken = "would not come back" in why or why.startswith("not protected")
-        return (BREAKS, why) if is_broken else (UNKNOWN, why or "nothing is predicted")
+        return (BREAKS, why) if guest.is_within is False else (UNKNOWN, why or "nothing is predicted")
     if entry.last_s is None:
         return KEEPS, "as predicted; never measured"
     if entry.last_s > CONTRADICTION_RATIO * entry.foretold_s:

@@ -139,7 +139,7 @@ def restore_firmware(host: Host, guest: str, files: Mapping[str, bytes] | None) 
     document = cib.query_document(host)
     try:
         params, definition = find_params(document, guest), read_definition(host, document, guest)
-        return guest_files.restore_firmware(host, guest, params, definition, files)
+        return guest_files.restore_firmware(host, guest, params, definition, files).list_all()
     except UserError as error:
         # The disks are written by now.
         raise CommandError((f"{guest}:",), f"its firmware is not restored: {error}") from None

@@ -337,7 +337,7 @@ class _Restore:
             guest.mark_filled()
         xml = guest.define(self._machine)
         planned = guest.plan_addition(xml)
-        for note in arrival_files.install_firmware(self._host, planned, self._stored.files):
+        for note in arrival_files.install_firmware(self._host, planned, self._stored.files).list_all():
             self._options.report(f"{guest.name}: {note}")
         also = () if guest.is_copy else (self._prepare_record(),)
         is_stopped = self._order.is_stopped or bool(self._why_stopped)

@@ -281,7 +281,7 @@ class ClusterStandby(Standby):
 
     def _add(self, live: Document, replica: Replica, stored: StoredGuest) -> None:
         planned = self._plan_checked(live, replica, stored)
-        for note in arrival_files.install_firmware(self.host, planned, stored.files):
+        for note in arrival_files.install_firmware(self.host, planned, stored.files).list_all():
             self.report(f"{replica.guest}: {note}")
         cib.apply_edit(self.host, planned.apply)
 

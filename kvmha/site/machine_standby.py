@@ -28,6 +28,7 @@ from kvmha.remedy import advise
 from kvmha.repositories.new_home import adapt_guest
 from kvmha.site.standby import Standby
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
+from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_img, qemu_io
 from kvmha.tools.restic import RepositoryMissingError
@@ -263,7 +264,7 @@ class MachineStandby(Standby):
 def _find_remedy(missing: str) -> str:
     if missing.startswith("/"):
         return "install the file's package, or mount its folder"
-    return "virsh secret-define adds a secret" if "secret " in missing else "set other bridges in site.networks"
+    return "virsh secret-define adds a secret" if SECRET in missing else "set other bridges in site.networks"
 
 
 def _make_element(disk: ReplicaDisk) -> ElementTree.Element:

@@ -102,7 +102,8 @@ class RestoredDefinition:
         except UserError as error:
             # No refusal any more: its disks are written.
             raise CommandError((f"{guest}:",), f"its definition is not restored: {error}") from None
-        files = self._record.firmware
-        for note in guest_files.restore_firmware(self._host, guest, self._params, self.xml, files) if files else ():
-            if "not in the backup" not in note:
+        if files := self._record.firmware:
+            notes = guest_files.restore_firmware(self._host, guest, self._params, self.xml, files)
+            # What the snapshot lacks was said before.
+            for note in (*notes.restored, *notes.not_copied):
                 report(f"{guest}: {note}")

@@ -42,10 +42,11 @@ def put_ports_back(context: MigrationContext, say: Callable[[str], None]) -> dic
         if obstacle:
             errors[guest] = f"{reason}, and {obstacle}"
         else:
-            mended.setdefault(guest, []).append(reason.replace(" has left ", " had left "))
+            mended.setdefault(guest, []).append(reason)
     # Only now: an alert takes time, and a guest may be the mail server.
     for guest, reasons in mended.items():
-        sentence = f"{guest}: {', '.join(reasons)} on {context.here}, and is back (a restart of the network does that)"
+        what = f"{', '.join(reasons)} on {context.here}"
+        sentence = f"{guest}: {what} (a restart of the network does that), and is put back"
         say(sentence)
         alert.tell(host, "network-port", guest, sentence)
     return errors

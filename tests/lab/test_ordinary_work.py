@@ -143,7 +143,7 @@ def test_the_network_of_a_host_is_restarted(cluster, undo):
     assert wait_for_answer(cluster, ON_BR1) == boot
     note_time("the guest is reached again", cluster.host.wall_clock() - since, 30)
     alerts = cluster.wait("an alert", lambda: read_journal(cluster, since, "KVMHA_ALERT_KIND=network-port"))
-    assert alerts.count("had left br1 on n2, and is back") == 1
+    assert alerts.count("has left br1 on n2 (a restart") == 1
     invariants.check_silence(cluster.lab)
     assert cluster.boot_id_at(ON_BR1) == boot
 

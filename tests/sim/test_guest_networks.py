@@ -27,7 +27,7 @@ def test_ports_are_put_back_after_each_restart_of_the_network():
         assert world.wait_until(lambda: is_reached(shop), timers.WATCH_S + 2), world.story()
         world.sleep(1)
         assert len(alerts(world, "network-port")) == 2 * count
-    assert "shop: its port vnet0 had left br1 on n2, and is back" in " ".join(alerts(world, "network-port"))
+    assert "shop: its port vnet0 has left br1 on n2 (a restart" in " ".join(alerts(world, "network-port"))
     assert find(world, "shop") is shop
     assert not find_bad(world)
     assert not alerts(world, "network-cut")

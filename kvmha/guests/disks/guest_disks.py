@@ -24,6 +24,7 @@ from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, STALE_OWNER, forget_device_argv
+from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.pacemaker import cib
 
 TYPE_CHECKING = False
@@ -203,7 +204,7 @@ class GuestDisks(LiveGuest):
     def check_planned(self, xml: str, disk: PoolDisk, objections: Collection[str]) -> None:
         """Check a definition before its new disk is made, and so without the constraints to that."""
         password = read_disk(self.pools.storage(disk.pool).make_element(disk)).image.password
-        future = (disk.source, *((f"secret {password.label}",) if password is not None else ()))
+        future = (disk.source, *((SECRET + password.label,) if password is not None else ()))
         self.store.check(self.plan(xml, released=[disk.name]), objections=objections, future_files=future)
 
     def plan_release(self, xml: str, source: str, *also: Callable[[Element], None]) -> GuestChange:

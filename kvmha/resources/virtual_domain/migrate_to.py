@@ -285,7 +285,7 @@ class GuestMigration:
         if outcome == ARRIVED:
             return
         result = outcome or self._describe_doubt()
-        self._record(error if result.endswith("the guest runs on here") else f"{result}: {error}")
+        self._record(error if result == self._runs_on_here() else f"{result}: {error}")
         raise OcfError(codes.ERR_GENERIC, f"migration of {self.guest.name} to {self.target} {result}: {error}")
 
     def _record(self, reason: str = "") -> None:

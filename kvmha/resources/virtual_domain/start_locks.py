@@ -67,7 +67,7 @@ class LockWait:
             raise OcfError(
                 codes.ERR_GENERIC,
                 f"{name}: disk still locked on its storage server after {waited_s:.0f} s "
-                f"(a lost node's locks last {self._format_time().removeprefix('for ')}): {error}",
+                f"(a lost node's locks last {self._format_time()}): {error}",
             )
         agent.host.sleep(PAUSE)
         return True

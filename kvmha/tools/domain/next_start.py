@@ -16,6 +16,9 @@ if TYPE_CHECKING:
 
 LATER = "from its next start on"
 
+INTERFACE = "interface "
+"""What the line about a network interface starts with."""
+
 BOOT_ONCE = "boots from {} at its next start, that one time"
 
 NOT_COMPARED = (
@@ -62,7 +65,7 @@ def _read_main_parts(xml: str) -> dict[str, str]:
         "memory": str(parse_memory(xml).mib), "vcpu": str(parse_vcpus(xml) or 1),
         **{f"disk {target}": disk.image.label for target, disk in disks},
         **{f"drive {drive.target}": drive.source or "no medium" for drive in drives.list_drives(xml)},
-        **{f"interface {each.mac}": each.bridge if each.kind == "network" else each.place
+        **{INTERFACE + each.mac: each.bridge if each.kind == "network" else each.place
            for each in interfaces.list_interfaces(xml)},
         "firmware": boot_order.read_firmware(xml).kind, "boot order": ", ".join(boot_order.read_order(xml)) or "none",
         "devices of the host": str(len(parse_tree(xml).findall("devices/hostdev"))),

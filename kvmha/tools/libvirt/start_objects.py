@@ -16,6 +16,9 @@ if TYPE_CHECKING:
 POOL_LIMIT = 30.0
 """Seconds that a storage pool may take to start or to look for its volumes: it may be on another machine."""
 
+SECRET = "secret "
+"""What the name of a missing secret starts with."""
+
 SECRETS_FOLDER = "/etc/libvirt/secrets"
 
 USAGE_TYPES = {"volume": 1, "ceph": 2, "iscsi": 3, "tls": 4, "vtpm": 5}
@@ -113,7 +116,7 @@ class StartObjects(Connection):
                     yield f"volume {image.label}"
             for secret in needs.secrets:
                 if _find_secret(libvirt, connection, secret) is None:
-                    yield f"secret {secret.label}"
+                    yield SECRET + secret.label
             for name in needs.filters:
                 if _find(libvirt, connection.nwfilterLookupByName, name) is None:
                     yield f"network filter {name}"

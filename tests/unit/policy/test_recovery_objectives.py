@@ -33,13 +33,19 @@ def measured(*seconds):
         pytest.param(10.0, 30.0, (12.0, 31.0), "", BREAKS, id="it-took-longer"),
         pytest.param(None, 30.0, (), "", UNKNOWN, id="nothing-known"),
         pytest.param(None, 30.0, (5.0,), "", UNKNOWN, id="measured-once-and-not-foretold-today"),
-        pytest.param(None, 30.0, (), "it would not come back: its node cannot be fenced", BREAKS, id="never"),
+        pytest.param(None, 30.0, (), "not known whether it would come back", UNKNOWN, id="no-scheduler"),
     ],
 )
 def test_a_promise_is_kept_by_prediction_and_by_the_last_measurement(foretold, limit, times, said, verdict):
     (entry,) = recovery_objectives.compare_recoveries([guest(foretold, limit, said)], measured(*times), now=NOW)
     assert entry.verdict == verdict
     assert entry.count == len(times)
+
+
+def test_a_guest_that_would_not_come_back_breaks_its_promise_whatever_the_words():
+    stranded = guest(None, 30.0, "its node cannot be fenced").replace(is_within=False)
+    (entry,) = recovery_objectives.compare_recoveries([stranded], (), now=NOW)
+    assert (entry.verdict, entry.said) == (BREAKS, stranded.said)
 
 
 def test_no_combination_is_said_to_be_kept_that_is_not():
