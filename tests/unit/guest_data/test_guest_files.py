@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.guest_data.guest_files import read_guest_files, read_stopped_guest_files
+from kvmha.firmware.state import GuestFirmware
+from kvmha.guest_data.guest_files import read_guest_files, read_stopped_guest_files, restore_firmware
 from kvmha.tools.pacemaker import crm_attribute
 from tests.fakes import FakeHost
 
@@ -39,3 +40,14 @@ def test_a_stopped_guest_has_its_variables_where_libvirt_puts_them_unasked():
     host.files["/var/lib/libvirt/qemu/nvram/web1_VARS.fd"] = b"boot order"
     definition = PLAIN.replace("<os>", "<os firmware='efi'>")
     assert read_stopped_guest_files(host, "web1", {}, definition)["nvram"] == b"boot order"
+
+
+def test_a_restore_tells_apart_what_it_wrote_what_the_backup_lacks_and_which_node_it_missed(monkeypatch):
+    monkeypatch.setattr(GuestFirmware, "read_current", lambda _firmware: ({},))
+    monkeypatch.setattr(GuestFirmware, "replace", lambda _firmware, _files: {"n2": "is offline"})
+    definition = WITH_TPM.replace("<os>", "<os firmware='efi'>")
+    notes = restore_firmware(FakeHost(), "web1", {}, definition, {"nvram": b"boot order"})
+    assert notes.restored == ("UEFI variables restored",)
+    assert ["TPM" in note for note in notes.lacking] == [True]
+    assert [note.rpartition(" to ")[2] for note in notes.not_copied] == ["n2: is offline"]
+    assert notes.list_all() == [*notes.restored, *notes.lacking, *notes.not_copied]
