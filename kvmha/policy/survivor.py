@@ -106,6 +106,10 @@ def choose_survivor(snapshot: ClusterSnapshot) -> SurvivorDecision:
     ahead = head_start_seconds(bare, choice.node, choice.rival)
     # What is laid over a device stays until there is some margin without it: measured times are never the same.
     enough = RACE_MARGIN_S if choice.device in now else 0.0
+    course = predict_usual_course(snapshot, choice.rival)
+    if len(course.devices) > 1:
+        # A rival that comes halfway leaves the survivor on one cable, and nothing switches the other on again.
+        enough += course.switching_s * (HEADROOM - 1)
     delays = {} if ahead >= enough else {choice.device: _delay_setting(snapshot, choice, now)}
     why = f"{choice.node} should survive a split ({choice.reasons[0]})"
     if not delays:

@@ -2057,6 +2057,14 @@ old-host-starts-unasked:
   tests:
     - unit/power/test_start_without.py::test_a_loss_that_is_not_accepted_ends_the_start_before_any_change
 
+one-device-waits:
+  harm: the delays of two power strips use up priority-fencing-delay, and a split switches both hosts off
+  file: description/configuration/fence_devices.py
+  text: 'if device.id == _find_delayed(description) and'
+  instead: 'if _find_delayed(description) and device.node == description.nodes[0].name and'
+  tests:
+    - unit/check/test_racks.py::test_nothing_is_wrong_with_the_usual_racks_and_one_device_waits
+
 both-hosts-off:
   harm: the nodes of a pair switch each other off when their only switch comes back
   file: alert/fence_race.py

@@ -6,7 +6,7 @@ import re
 
 from tests.sim import clusters, invariants, pair
 from tests.sim.tools import quorum_device, sbd
-from tests.sim.tools.fencing_levels import STRIP
+from tests.sim.tools.fencing_levels import STRIP, STRIPS
 from tests.sim.tools.links import HOST_BRIDGE, Links
 
 DESCRIPTION = "/root/cluster.yaml"
@@ -32,6 +32,19 @@ def describe(world, pattern, replacement):
 def describe_strip(world, level=2):
     outlet = rf"{{agent: fence_apc_snmp, level: {level}, options: {{ip: {STRIP}, plug: \2}}}}"
     return describe(world, r"fencing: (.*10\.77\.9\.1(\d).*)", rf"fencing: [\1, {outlet}]")
+
+
+def describe_two_strips(world, *, keeps_controllers):
+    """Give each host a second power supply, and describe both outlets."""
+    for node in world.nodes.values():
+        node.cables = STRIPS
+    level = 2 if keeps_controllers else 1
+    outlets = [
+        rf"{{name: strip{place}-n\2, agent: fence_apc_snmp, level: {level}, options: {{ip: {strip}, plug: \2}}}}"
+        for place, strip in enumerate(STRIPS, 1)
+    ]
+    devices = ", ".join([r"\1", *outlets] if keeps_controllers else outlets)
+    return describe(world, r"fencing: (.*10\.77\.9\.1(\d).*)", f"fencing: [{devices}]")
 
 
 @clusters.stored

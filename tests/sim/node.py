@@ -43,6 +43,10 @@ class Node(Parts):
         """Whether its management controller cannot switch it on."""
         self.has_controller = True
         """Whether its management controller answers."""
+        self.cables = ()
+        """The addresses of the power strips that feed it; without any, the first strip does."""
+        self.dead_outlets = set()
+        """The strips whose outlet for it is off."""
         self.second_link = ()
         """Its address and its name on the cable of DRBD, where the cluster knows that as a link."""
         self.has_uplink = True
@@ -111,6 +115,9 @@ class Node(Parts):
         """Switch the node on; it is up that much later."""
         if not self.has_power and not self.is_broken:
             self.has_power, self.boots = True, self.boots + 1
+            if len(self.dead_outlets) >= (len(self.cables) or 1):
+                # Whoever switches on a host without a live cable switches its outlets on.
+                self.dead_outlets.clear()
             self.world.note(f"{self.name}: power on")
             self.world.after(seconds or self.world.part(Pace).boot_s, self._boot, self.boots)
 

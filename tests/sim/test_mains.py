@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
+from kvmha.description.configuration import fence_devices
 from tests.sim import faults, invariants, mains, pair
 from tests.sim.guests import END, STOP
 from tests.sim.mains import DESCRIPTION, PLACES, SETUP
@@ -103,6 +105,53 @@ def test_a_strip_on_the_level_of_the_controller_is_no_way_out_and_that_is_said()
     predict(world, "unplug n2", rc=1)
     hit(world, faults.MAINS, "n2")
     assert world.wait_until(lambda: list_alerts(world), 60)
+
+
+def test_two_strips_fence_a_host_without_mains_within_the_predicted_time():
+    world = mains.describe_two_strips(mains.with_controllers(), keeps_controllers=True)
+    set_up_below_guests(world)
+    assert not re.search(r"(error|warning|note): fencing-", check(world))
+    seconds = re.search(r"about (\d+) s after", predict(world, "unplug n2", rc=0)["waits-for-fencing"])[1]
+    hit(world, faults.MAINS, "n2")
+    assert world.wait_until(lambda: len(world.nodes["n2"].dead_outlets) == 2, int(seconds))
+    expect_places(world, dict.fromkeys(PLACES, "n1"))
+
+
+@pytest.mark.parametrize(("guest", "chosen", "other"), [("web1", "n1", "n2"), ("mail", "n2", "n1")])
+def test_the_chosen_node_of_a_pair_with_two_strips_survives_a_split_with_both_cables(guest, chosen, other):
+    world = mains.describe_two_strips(mains.with_controllers(), keeps_controllers=False)
+    set_up_below_guests(world)
+    world.kvmha("n1", f"guest set {guest} priority=100", rc=0)
+    world.settle()
+    assert f"{chosen} should survive" in world.kvmha("n1", "survivor --apply", rc=0).out
+    world.settle()
+    survivor = world.nodes[chosen]
+    boots = survivor.boots
+    hit(world, faults.CUT, other)
+    assert world.wait_until(lambda: not world.nodes[other].has_power, 60)
+    assert f"{other}: fences {chosen}" not in world.story(1000)
+    expect_places(world, dict.fromkeys(PLACES, chosen))
+    assert (survivor.boots, survivor.dead_outlets) == (boots, set())
+
+
+def test_the_delays_of_0_3_0_stay_until_they_are_applied_away_below_running_guests(monkeypatch):
+    class EachOfN1:
+        def __eq__(self, name):
+            return name.endswith("-n1")
+
+        __hash__ = None
+
+    world = mains.describe_two_strips(mains.with_controllers(), keeps_controllers=False)
+    with monkeypatch.context() as patch:
+        patch.setattr(fence_devices, "_find_delayed", lambda _description: EachOfN1())
+        set_up_below_guests(world)
+    before = invariants.find_qemus(world)
+    world.sleep(120)
+    assert "fencing-delay-sum" in world.kvmha("n1", "cluster check --live").out
+    world.kvmha("n1", f"cluster apply {DESCRIPTION}", rc=0)
+    world.settle()
+    assert "fencing-delay-sum" not in world.kvmha("n1", "cluster check --live").out
+    assert invariants.find_qemus(world) == before
 
 
 # ------------------------------------------------ a quorum device and watchdogs

@@ -1,9 +1,11 @@
-"""One fencing, level by level (fenced_remote.c): by management controllers, a power strip, or the node's watchdog."""
+"""One fencing, level by level (fenced_remote.c): by management controllers, power strips, or the node's watchdog."""
 
 from __future__ import annotations
 
 from lxml import etree
 
+from kvmha.facts import facts_from_files
+from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
 from tests.sim.pace import Pace
 from tests.sim.programs import Exit, program
@@ -16,7 +18,10 @@ SILENCE_S = 20.0
 STRIP = "10.77.9.31"
 """The address of the power strip. Its outlet 1 feeds n1, and so on; a host boots when its power returns."""
 
-WATCHDOG = "watchdog"
+SECOND_STRIP = "10.77.9.32"
+"""The same for the hosts that have it among their ``cables``."""
+
+STRIPS = (STRIP, SECOND_STRIP)
 
 
 def read_watchdog_wait_s(cib):
@@ -25,14 +30,36 @@ def read_watchdog_wait_s(cib):
 
 def find_switched(world, options):
     """Return the node that a device with these options switches; None if the device does not answer."""
-    if options["ip"] == STRIP:
+    if options["ip"] in STRIPS:
         return world.nodes.get(f"n{options['plug']}")
     node = world.find_node(options["ip"])
-    return node if node is not None and node.has_controller else None
+    return node if node is not None and node.has_controller and has_live_cable(node) else None
+
+
+def has_live_cable(node):
+    return any(strip not in node.dead_outlets for strip in node.cables or (STRIP,))
+
+
+def is_on(node, address):
+    """Tell what a device says: a strip knows only its outlet."""
+    return address not in node.dead_outlets if address in STRIPS else node.has_power
+
+
+def switch(node, address, action):
+    """Switch a controller or an outlet off or on. A host runs while one of its cables has power."""
+    if address not in STRIPS:
+        {"on": node.power_on, "off": node.power_off}[action]()
+        return
+    had_power = has_live_cable(node)
+    {"on": node.dead_outlets.discard, "off": node.dead_outlets.add}[action](address)
+    if not has_live_cable(node):
+        node.power_off()
+    elif not had_power:
+        node.power_on()
 
 
 def has_device_at(world, address):
-    return address == STRIP or find_switched(world, {"ip": address}) is not None
+    return address in STRIPS or find_switched(world, {"ip": address}) is not None
 
 
 class Fencing:
@@ -44,48 +71,53 @@ class Fencing:
         self.name = name
         self.action = action
         self.end = end
-        self.levels = self._read_levels(partition.cib)
+        facts = facts_from_files(cib=etree.tounicode(partition.cib.root))
+        self.devices = {device.id: device for device in facts.fence_devices if device.can_fence(name)}
+        topology = facts.topology_of(name)
+        self.takes_delay = min(topology, default=1) == 1
+        levels = list(topology.values()) or [(device,) for device in self.devices] or [(WATCHDOG,)]
+        self.levels = [self._list_steps(level) for level in levels]
 
-    def _read_levels(self, cib):
-        levels = cib.root.xpath(f"//fencing-level[@target='{self.name}']")
-        if levels:
-            return [each.get("devices").split(",") for each in sorted(levels, key=lambda each: each.get("index"))]
-        path = f"//primitive[@class='stonith'][.//nvpair[@name='pcmk_host_list'][@value='{self.name}']]/@id"
-        return [[str(device)] for device in cib.root.xpath(path)] or [[WATCHDOG]]
+    def _list_steps(self, names):
+        """Return the runs of a level, each a device and an action. Several devices never reboot one by one."""
+        if self.action != "reboot":
+            return [(name, self.action) for name in names]
+        actions = {name: device.params.get("pcmk_reboot_action", "reboot") for name, device in self.devices.items()}
+        if len(names) == 1:
+            return [(names[0], actions.get(names[0], "reboot"))]
+        return [*((name, "off") for name in names), *((name, "on") for name in names if actions.get(name) == "reboot")]
 
     def try_device(self, delay=0):
         """Begin with the first device that is left."""
-        device = self.levels[0][0]
-        if device == WATCHDOG:
+        name, action = self.levels[0][0]
+        if name == WATCHDOG:
             self._wait_for_watchdog()
-            return
-        pairs = self.partition.cib.root.xpath(f"//primitive[@id='{device}']//nvpair")
-        options = {pair.get("name"): pair.get("value") for pair in pairs}
-        for entry in options.get("pcmk_delay_base", "").replace(";", " ").split():
-            target, _, seconds = entry.rpartition(":")
-            if target in ("", self.name) and self.action != "on":
-                delay += parse_timeout_ms(seconds) / 1000
-        self.world.after(delay + self.world.part(Pace).fencing_s, self._switch, options)
+        elif name not in self.devices:
+            self.world.after(0, self._fail_level)
+        else:
+            delay = delay if self.takes_delay else 0
+            delay += self.devices[name].delay_base_s(self.name) if action != "on" else 0
+            self.world.after(delay + self.world.part(Pace).fencing_s, self._switch, self.devices[name].params, action)
 
     def _find_delegate(self):
         members = (each for each in self.partition.members if each.is_running and each.partition is self.partition)
         return next((each.node.name for each in members if each.node.name != self.name), None)
 
-    def _switch(self, options):
+    def _switch(self, options, action):
         delegate = self._find_delegate()
-        if not delegate or not options:
+        if not delegate:
             self.end(None, False)
             return
         node = find_switched(self.world, options)
         if node is None:
-            self.world.after(SILENCE_S, self._fail_level)
+            # The "on" after a level's "off" may fail.
+            self.world.after(SILENCE_S, self._finish_device if action == "on" != self.action else self._fail_level)
             return
-        does = options.get("pcmk_reboot_action", "reboot") if self.action == "reboot" else self.action
-        if does != "on":
+        if action != "on":
             self.world.note(f"{delegate}: fences {self.name}")
-            node.power_off()
-        if does != "off":
-            node.power_on()
+            switch(node, options["ip"], "off")
+        if action != "off":
+            switch(node, options["ip"], "on")
         self._finish_device()
 
     def _wait_for_watchdog(self):
@@ -132,8 +164,11 @@ def run_agent(process):
         if process.world.find_node(options["ip"]):
             process.world.sleep(SILENCE_S)
         raise Exit(1, "ERROR: Failed: Unable to obtain correct plug status or plug is not available")
+    if options["ip"] in STRIPS:
+        # Switching is three requests: a look, the order, and a look.
+        process.world.sleep(process.world.part(Pace).fencing_s / (3 if action in ("status", "monitor") else 1))
     if action in ("status", "monitor"):
-        print(f"Status: {'ON' if node.has_power else 'OFF'}")
-        return 0 if node.has_power or action == "monitor" else 2
-    {"on": node.power_on, "off": node.power_off}[action]()
+        print(f"Status: {'ON' if is_on(node, options['ip']) else 'OFF'}")
+        return 0 if is_on(node, options["ip"]) or action == "monitor" else 2
+    switch(node, options["ip"], action)
     return "Success\n"

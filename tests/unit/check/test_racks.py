@@ -8,6 +8,7 @@ from collections import defaultdict
 import pytest
 
 from kvmha import check
+from kvmha.alert import silent_devices
 from kvmha.check.recovery import predict_recovery
 from kvmha.description import cluster_yaml, render
 from kvmha.facts import facts_from_files, first_description
@@ -17,6 +18,7 @@ from kvmha.gather.cluster import build_snapshot
 from kvmha.policy import failover, fencing_proof, level_tests, survivor
 from kvmha.policy.cluster_snapshot import GUEST, Resource
 from kvmha.policy.failover import FailureEvent
+from kvmha.power import missing_nodes
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay
 
@@ -198,6 +200,12 @@ def test_the_survivor_has_its_rival_off_before_any_device_acts_on_itself(levels,
     assert survivor.choose_survivor(with_guest_on_n2(rack.snapshot)).act == survivor.KEEP
 
 
+def test_a_tight_race_is_not_left_to_two_strips():
+    assert survivor.choose_survivor(with_guest_on_n2(pair("a").set("a-n1", "power_wait", "1").snapshot)).delays == {}
+    decision = survivor.choose_survivor(with_guest_on_n2(pair("a b").snapshot))
+    assert (decision.head_start_s, decision.delays) == (0, {"a-n2": "n2:2s"})
+
+
 def test_a_survivor_s_delay_that_pcmk_delay_max_cuts_is_written_again():
     rack = pair("a b")
     delays = survivor.choose_survivor(with_guest_on_n2(rack.set("b-n1", "power_wait", "5").snapshot)).delays
@@ -285,3 +293,29 @@ def test_the_devices_of_one_level_have_the_timeout_of_off():
 def test_a_draft_of_the_description_keeps_the_levels():
     facts = pair("redfish > a b").facts
     assert first_description.draft(facts, facts.ring).count("level: 2") == 4
+
+
+@pytest.mark.parametrize(
+    ("levels", "silent", "is_hopeless"),
+    [
+        ("kdump > redfish", {"192.0.2.12"}, True),
+        ("redfish a", {"192.0.2.12"}, True),
+        ("redfish > a b", {"192.0.2.12"}, False),
+        ("redfish > a b", {"192.0.2.12", "192.0.2.32"}, True),
+    ],
+)
+def test_the_early_alert_needs_a_silent_device_in_each_level(levels, silent, is_hopeless, monkeypatch):
+    monkeypatch.setattr(silent_devices, "_find_silent", lambda _host, addresses: silent & addresses)
+    assert silent_devices.is_each_level_silent(None, pair(levels).facts, "n2") == is_hopeless
+
+
+@pytest.mark.parametrize(
+    ("levels", "asked"),
+    [("kdump > ping redfish", ["redfish-n2"]), ("a b", ["a-n2", "b-n2"]), ("a odd > redfish", ["redfish-n2"])],
+)
+def test_a_cold_start_asks_all_switches_of_a_level_and_nothing_else(levels, asked, monkeypatch):
+    monkeypatch.setitem(DEVICES, "odd", "agent: fence_odd")
+    monkeypatch.setattr(missing_nodes.fence_trials, "switch_devices", lambda *_args: "off")
+    nodes = missing_nodes.ClusterNodes.__new__(missing_nodes.ClusterNodes)
+    vars(nodes).update(_host=None, here="n1", facts=pair(levels).facts)
+    assert [device.id for device in nodes.query_power("n2")[1]] == asked
