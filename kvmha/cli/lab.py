@@ -68,6 +68,13 @@ def _add_up(verbs: Subparsers) -> None:
         help="use DRBD 9: the folder with drbd.ko and drbd_transport_tcp.ko, built for the nodes' kernel; a third node "
              "is then DRBD's tie-breaker; implies --kernel uml",
     )  # fmt: skip
+    up.add_argument(
+        "--rack",
+        default="",
+        metavar="WAY",
+        help="give the nodes Redfish controllers and two power strips, and fence by: redfish (then the strips) or "
+        "strips",
+    )
     up.add_argument("--short-names", action="store_true", help="call the hosts n1 instead of n1.lab.example")
     up.add_argument("--quorum-device", action="store_true", help="add a virtual machine that votes as quorum device")
     up.add_argument(
@@ -158,6 +165,7 @@ def _up(args: argparse.Namespace, host: Host) -> int:
             drbd_modules=args.drbd_module,
             short_names=args.short_names,
             sbd=args.sbd,
+            rack=args.rack,
             quorum_device=args.quorum_device,
         ),
     )
@@ -253,6 +261,7 @@ def _status_lines(status: dict[str, Any]) -> Iterator[str]:
     for node in status["nodes"]:
         cut = " ".join(f"link {link} cut" for link in node["cut_links"]) or "links up"
         bmc = f"BMC {node['bmc']}" if node["bmc_runs"] else "BMC stopped"
+        bmc = bmc if node["has_mains"] else "no mains"
         yield f"  {node['name']}  power {node['power']:<3}  {' '.join(node['addresses'])}  {cut}  {bmc}"
     for server in status["servers"]:
         yield f"  {server['name']}  power {server['power']:<3}  {server['addresses'][0]}  outside of the cluster"

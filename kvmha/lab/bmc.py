@@ -1,27 +1,19 @@
-"""A baseboard management controller per node: ipmi_sim, outside the nodes, as a real one has a life of its own.
+"""A baseboard management controller per node, outside the nodes, as a real one has a life of its own.
 
-fence_ipmilan in a node talks to it over the management network. Powering a node off or on is done by
-kvmha.lab.chassis, which the simulator calls. Two things about the simulator of Debian 12 and 13: it does not answer the
-cipher-suite query, so that ipmitool waits ten seconds for it unless it is given a suite (the fencing option cipher=3);
-and it must be put into its namespace with nsenter, since ip-netns(8) replaces /sys, and a node started below could not
-find its cgroups.
+It is ipmi_sim, or in a rack an emulator of Redfish. A node's fence agent talks to it over the management network.
+Powering a node off or on is done by kvmha.lab.chassis, which the simulator calls. The ipmi_sim of Debian 12 and 13 does
+not answer the cipher-suite query, so that ipmitool waits ten seconds for it unless it is given a suite (cipher=3).
 """
 
 from __future__ import annotations
 
 import os
-import shlex
-import sys
 
-import kvmha
-from kvmha.host import SIGKILL
-from kvmha.lab import network, nodes
-from kvmha.lab.plan import BMC_PASSWORD, BMC_USER, MARK
+from kvmha.lab import emulators, redfish
+from kvmha.lab.plan import BMC_PASSWORD, BMC_USER
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from kvmha.host import Host
     from kvmha.lab.plan import LabPlan, NodePlan
 
@@ -54,59 +46,35 @@ sel_enable 0x20 1000 0x0a
 mc_enable 0x20
 """
 
-CHASSIS = """\
-#!/bin/sh
-exec {python} -IS -c '
-import sys
-sys.path.insert(0, sys.argv.pop(1))
-from kvmha.lab.chassis import main
-sys.exit(main())
-' {library} {folder} {node} "$@" 2>> {log}
-"""
-
 
 def start(host: Host, plan: LabPlan, node: NodePlan) -> None:
     """Start a node's BMC unless it runs."""
     if processes(host, plan, node):
         return
-    folder = _folder(node)
+    folder = f"{node.folder}/bmc"
+    path = _configuration_path(plan, node)
     os.makedirs(f"{folder}/state", exist_ok=True)
-    chassis = CHASSIS.format(
-        python=shlex.quote(sys.executable),
-        library=shlex.quote(os.path.dirname(os.path.dirname(os.path.abspath(kvmha.__file__)))),
-        folder=shlex.quote(plan.folder),
-        node=node.name,
-        log=shlex.quote(f"{folder}/chassis.err"),
-    )
-    host.write(f"{folder}/chassis", chassis, mode=0o755)
-    lan_conf = LAN_CONF.format(
-        name=node.name, address=node.bmc, chassis=f"{folder}/chassis", user=BMC_USER, password=BMC_PASSWORD
-    )
-    host.write(f"{folder}/lan.conf", lan_conf, mode=0o600)
+    chassis = f"{folder}/chassis"
+    emulators.write_callback(host, plan, chassis, module="chassis", name=node.name, log=f"{chassis}.err")
+    if plan.rack:
+        redfish.start(host, plan, node, path)
+        return
+    lan_conf = LAN_CONF.format(name=node.name, address=node.bmc, chassis=chassis, user=BMC_USER, password=BMC_PASSWORD)
+    host.write(path, lan_conf, mode=0o600)
     host.write(f"{folder}/commands", COMMANDS)
-    # fmt: off
-    host.start(
-        "nsenter", f"--net={network.netns_path(plan.netns)}", "--",
-        "ipmi_sim", "-n", "-c", f"{folder}/lan.conf", "-f", f"{folder}/commands", "-s", f"{folder}/state",
-        log=f"{folder}/ipmi_sim.log", env={MARK: plan.folder},
-    )
-    # fmt: on
+    argv = ("ipmi_sim", "-n", "-c", path, "-f", f"{folder}/commands", "-s", f"{folder}/state")
+    emulators.start(host, plan, *argv, log=f"{folder}/ipmi_sim.log")
 
 
 def stop(host: Host, plan: LabPlan, node: NodePlan) -> None:
     """End a node's BMC; one that does not run is fine."""
-    for pid in processes(host, plan, node):
-        host.kill(pid, SIGKILL, still=_is_bmc(host, plan, node, pid), wait=10.0)
+    emulators.stop(host, plan, _configuration_path(plan, node))
 
 
 def processes(host: Host, plan: LabPlan, node: NodePlan) -> list[int]:
     """Return the process id of a node's BMC, or nothing."""
-    return [pid for pid in host.pids() if _is_bmc(host, plan, node, pid)()]
+    return emulators.processes(host, plan, _configuration_path(plan, node))
 
 
-def _is_bmc(host: Host, plan: LabPlan, node: NodePlan, pid: int) -> Callable[[], bool]:
-    return lambda: f"{_folder(node)}/lan.conf" in host.cmdline(pid) and nodes.has_lab_mark(host, pid, plan.folder)
-
-
-def _folder(node: NodePlan) -> str:
-    return f"{node.folder}/bmc"
+def _configuration_path(plan: LabPlan, node: NodePlan) -> str:
+    return f"{node.folder}/bmc/{'redfish.conf' if plan.rack else 'lan.conf'}"

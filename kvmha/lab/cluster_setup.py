@@ -10,9 +10,21 @@ import tarfile
 from kvmha.description import cluster_yaml, render
 from kvmha.description.resource_ids import fence_device_id
 from kvmha.host import CommandTimeout
-from kvmha.lab import bmc, command_output, nfs, root_ssh, uml, uml_cluster_setup, vagrant
+from kvmha.lab import bmc, command_output, nfs, redfish, root_ssh, uml, uml_cluster_setup, vagrant
 from kvmha.lab.guest import CONFIG_FOLDER
-from kvmha.lab.plan import DISK, HACLUSTER_PASSWORD, QUORUM_NUMBER, SIZES, UML, VAGRANT, LabError
+from kvmha.lab.plan import (
+    COMMUNITY,
+    DISK,
+    HACLUSTER_PASSWORD,
+    QUORUM_NUMBER,
+    REDFISH_FIRST,
+    SIZES,
+    STRIPS,
+    STRIPS_ALONE,
+    UML,
+    VAGRANT,
+    LabError,
+)
 from kvmha.tools.pacemaker import crm_mon
 
 TYPE_CHECKING = False
@@ -20,7 +32,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.image import Progress
     from kvmha.lab.lab import Lab
-    from kvmha.lab.plan import LabPlan
+    from kvmha.lab.plan import LabPlan, NodePlan
 
 FLOATING_IP = "vip"
 NODE_FOLDER = "/root/kvmha-cluster"
@@ -72,7 +84,9 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
             f"    addresses: [{', '.join(node.addresses)}]",
             *([f"    migration_address: {node.management}"] if plan.kernel == VAGRANT else []),
         ]
-        if has_bmc:
+        if plan.rack:
+            out += _describe_rack(plan, node)
+        elif has_bmc:
             out += ["    fencing:", "      agent: fence_ipmilan", f"      options: {{ip: {node.bmc}, {options}}}"]
     if plan.quorum_device:
         out.append(f"quorum: {{device: {{host: {quorum_address()}, tls: 'off'}}}}")
@@ -105,6 +119,28 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
         f"    follows: {plan.guests[0].name}",
     ]
     return "\n".join(out) + "\n"
+
+
+def _describe_rack(plan: LabPlan, node: NodePlan) -> list[str]:
+    """Return what cluster.yaml says of a node's controller and outlets."""
+    has_controller = plan.rack == REDFISH_FIRST
+    options = ", ".join(f"{name}: {value}" for name, value in redfish.FENCING_OPTIONS.items())
+    out = ["    fencing:"]
+    if has_controller:
+        out += ["      - agent: fence_redfish", f"        options: {{ip: {node.bmc}, {options}}}"]
+    for strip, address in STRIPS.items():
+        out += [
+            f"      - name: {strip_device_id(strip, node.name)}",
+            "        agent: fence_apc_snmp",
+            f"        level: {2 if has_controller else 1}",
+            f"        options: {{ip: {address}, plug: {node.number}, community: {COMMUNITY}}}",
+        ]
+    return out
+
+
+def strip_device_id(strip: str, node: str) -> str:
+    """Return the fence device that is a node's outlet of a strip."""
+    return f"strip-{strip}-{node}"
 
 
 def _describe_replication(plan: LabPlan, time_factor: int) -> list[str]:
@@ -262,7 +298,8 @@ def _wait_started(host: Host, lab: Lab, first: str, progress: Progress) -> None:
 def _find_missing(plan: LabPlan, status: crm_mon.ClusterStatus) -> str:
     """Name the nodes and resources that are not there yet."""
     online = {node.name for node in status.nodes if node.is_online and not node.is_unclean}
-    wanted = [fence_device_id(node.name) for node in plan.nodes]
+    wanted = [fence_device_id(node.name) for node in plan.nodes if plan.rack != STRIPS_ALONE]
+    wanted += [strip_device_id(strip, node.name) for node in plan.nodes for strip in STRIPS if plan.rack]
     wanted += [guest.name for guest in plan.guests] + [FLOATING_IP]
     running = {
         resource.name

@@ -6,7 +6,7 @@ import os
 import tempfile
 
 from kvmha.host import CommandError
-from kvmha.lab import image, uml, vagrant, vagrant_box
+from kvmha.lab import image, redfish, uml, vagrant, vagrant_box
 from kvmha.lab.plan import CONTAINER, SIZES, UML, VAGRANT, cache_folder
 from kvmha.policy.units import GIB, MIB
 
@@ -43,6 +43,8 @@ VAGRANT_COMMANDS = {
 }
 """What virtual machines need beside that."""
 
+RACK_COMMANDS = {"snmpd": "snmpd", "openssl": "openssl", "ss": "iproute2"}
+
 
 def missing_commands_error(host: Host) -> str | None:
     """Tell that labs cannot be made by this user or with what is installed here, or return None."""
@@ -50,19 +52,29 @@ def missing_commands_error(host: Host) -> str | None:
         return "a lab needs root (run this with sudo)"
     if not is_mount_point(host.read("/proc/self/mountinfo")):
         return "/ is not a mount point here, which a lab needs (before a chroot, mount --bind its folder on itself)"
-    missing = [name for name in COMMANDS if host.which(name) is None]
+    return _not_installed_error(host, COMMANDS)
+
+
+def _not_installed_error(host: Host, commands: dict[str, str]) -> str | None:
+    missing = [name for name in commands if host.which(name) is None]
     if not missing:
         return None
-    packages = sorted({COMMANDS[name] for name in missing})
+    packages = sorted({commands[name] for name in missing})
     return f"not installed: {', '.join(missing)} (apt install {' '.join(packages)})"
+
+
+def rack_error(host: Host) -> str | None:
+    """Tell that a rack cannot be made with what is installed here, or return None."""
+    if redfish.find_emulator(host) is None:
+        folder = redfish.environment_folder()
+        return f"not installed: sushy-emulator (python3 -m venv {folder} && {folder}/bin/pip install sushy-tools)"
+    return _not_installed_error(host, RACK_COMMANDS)
 
 
 def vagrant_error(host: Host) -> str | None:
     """Tell that virtual machines cannot be made with what is installed here, or return None."""
-    missing = [name for name in VAGRANT_COMMANDS if host.which(name) is None]
-    if missing:
-        packages = sorted({VAGRANT_COMMANDS[name] for name in missing})
-        return f"not installed: {', '.join(missing)} (apt install {' '.join(packages)})"
+    if reason := _not_installed_error(host, VAGRANT_COMMANDS):
+        return reason
     # Vagrant writes a folder into the home of whoever asks it anything. A lab's has a home of its own, and so it knows
     # no plugin but those of the system.
     with tempfile.TemporaryDirectory(prefix="kvmha-") as home:

@@ -17,16 +17,18 @@ from kvmha.lab import (
     image,
     lab_libvirt,
     leftovers,
+    mains,
     network,
     node_logs,
     nodes,
     overlay,
     power,
+    strips,
     uml,
     vagrant,
 )
 from kvmha.lab import kvmha_package as package_file
-from kvmha.lab.host_requirements import capacity_error, missing_commands_error, vagrant_error
+from kvmha.lab.host_requirements import capacity_error, missing_commands_error, rack_error, vagrant_error
 from kvmha.lab.lock import Lock
 from kvmha.lab.node_base import NodeBase, write_node_base
 from kvmha.lab.plan import (
@@ -160,6 +162,7 @@ class Lab:
         # Guests keep the cores that they were made with.
         if existing.with_cores(1) != self.plan.with_cores(1):
             kind = f"{len(existing.nodes)} nodes ({existing.kernel}) of {existing.suite}"
+            kind += f" in a rack ({existing.rack})" if existing.rack else ""
             raise LabError(f"lab {name}: exists already, with {kind} ({remedy})")
         if not self.is_up():
             raise LabError(f"lab {name}: incomplete, because an earlier run was interrupted ({remedy})")
@@ -173,6 +176,8 @@ class Lab:
             reason = capacity_error(self.host, self.plan)
             if reason is None and self.plan.kernel == VAGRANT:
                 reason = vagrant_error(self.host)
+            if reason is None and self.plan.rack:
+                reason = rack_error(self.host)
             if reason is None and leftovers.exist(self.host, self.plan):
                 name = self.plan.name
                 reason = f"lab {name}: processes of an earlier lab still run (kvmha lab down --name {name} ends them)"
@@ -234,6 +239,8 @@ class Lab:
             if reason := vagrant.missing_machines_error(self.host, self.plan):
                 raise LabError(reason)
             vagrant.start_quorum_device(self.host, self.plan)
+        if self.plan.rack:
+            strips.start(self.host, self.plan)
         progress("nodes", "booting " + ", ".join(node.name for node in self.plan.machines))
         for node in self.plan.machines:
             self.power(node.name, "on")
@@ -250,6 +257,7 @@ class Lab:
         image.remove_unfinished_builds(self.host)
 
     def _remove(self) -> None:
+        strips.stop(self.host, self.plan)
         for node in self.plan.nodes:
             bmc.stop(self.host, self.plan, node)
         for node in self.plan.machines:
@@ -294,6 +302,7 @@ class Lab:
             "cut_links": list(network.cut_links(self.host, node)),
             "bmc": node.bmc,
             "bmc_runs": bool(bmc.processes(self.host, self.plan, node)),
+            "has_mains": mains.has_mains(self.host, self.plan, node),
         }
 
     def _guest_status(self, name: str) -> dict[str, Any]:
@@ -324,12 +333,15 @@ class Lab:
         """Bring a node to "off" or "on", or through "cycle", as a finger on the switch would.
 
         A node that is "dead" is off, and its BMC cannot switch it on until it is given power here. With "unplug" the
-        BMC goes too, as when a host loses its mains. Every other state but "off" brings that BMC back.
+        BMC goes too, as when a host loses its mains. Every other state but "off" brings that BMC back, and in
+        a rack switches the node's outlets on.
         """
         node = self.plan.node(name)
         stays_off = state in ("dead", "unplug")
         if state != "off":
             power.set_dead(self.host, node, is_dead=stays_off)
+        if state != "off" and self.plan.rack:
+            power.set_mains(self.host, self.plan, node, is_on=state != "unplug")
         if state == "unplug":
             # First, or it could still confirm a fencing.
             bmc.stop(self.host, self.plan, node)

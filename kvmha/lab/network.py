@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 
 from kvmha.host import CommandFailed
+from kvmha.lab.plan import STRIPS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,7 +31,9 @@ def make_lab_network(host: Host, plan: LabPlan) -> None:
     """Make the namespace of the lab with its bridges and addresses; what exists already is left as it is."""
     if not _add_namespace(host, plan.netns):
         return
-    addresses = {"link0": [plan.watch_address], MANAGEMENT_BRIDGE: [node.bmc for node in plan.nodes]}
+    # The strips come first: with the first address of a network, the kernel removes all others.
+    devices = [*(STRIPS.values() if plan.rack else ()), *(node.bmc for node in plan.nodes)]
+    addresses = {"link0": [plan.watch_address], MANAGEMENT_BRIDGE: devices}
     lines = ["link set lo up"]
     for index, bridge in enumerate(BRIDGES):
         # A bridge takes the lowest address of its ports unless it is given one. It would change when a node loses its
@@ -42,6 +45,12 @@ def make_lab_network(host: Host, plan: LabPlan) -> None:
         lines.append(f"link set {bridge} up")
         lines += [f"address add {address}/24 dev {bridge}" for address in addresses.get(bridge, [])]
     _run_ip_commands(host, plan.netns, lines)
+
+
+def set_controller(host: Host, plan: LabPlan, node: NodePlan, *, is_there: bool) -> None:
+    """Give the controller of a node in a rack its address, or take it away: it is then silent, and refuses nothing."""
+    line = f"address {'add' if is_there else 'delete'} {node.bmc}/24 dev {MANAGEMENT_BRIDGE}"
+    _run_ip_commands(host, plan.netns, [line], force=True)
 
 
 def plug_in(host: Host, plan: LabPlan, node: NodePlan) -> None:

@@ -28,10 +28,10 @@ FILES = ("var/log/pacemaker/pacemaker.log", "var/log/corosync/corosync.log", "va
          "var/log/pcsd/pcsd.log", "etc/corosync/corosync.conf", "var/lib/pacemaker/cib/cib.xml",
          "root/kvmha-cluster/cluster.yaml", "root/kvmha-cluster/pcs.log")  # fmt: skip
 FOLDERS = ("var/log/libvirt/qemu",)
-NODE_FILES = ("console.log", "journal.txt", "bmc/chassis.log", "bmc/chassis.err", "bmc/ipmi_sim.log")
+NODE_FILES = ("console.log", "journal.txt", "bmc/chassis.log", "bmc/chassis.err", "bmc/ipmi_sim.log", "bmc/redfish.log")
 """Of the node's folder on the machine: what its system said on its console, and its BMC."""
-LAB_FILES = ("vagrant.log", "libvirt.log")
-"""Of the lab's folder: who made virtual machines, and who runs them."""
+LAB_FILES = ("vagrant.log", "libvirt.log", "outlets.log")
+"""Of the lab's folder: who made virtual machines, who runs them, and what the power strips have switched."""
 
 
 def collect_logs(host: Host, lab: Lab, folder: str) -> None:

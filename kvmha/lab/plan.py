@@ -20,6 +20,12 @@ CONTAINER, UML, VAGRANT = "container", "uml", "vagrant"
 KERNELS = (CONTAINER, UML, VAGRANT)
 DISK, DISKLESS = "disk", "diskless"
 SBD = ("", DISK, DISKLESS)
+REDFISH_FIRST, STRIPS_ALONE = "redfish", "strips"
+RACKS = ("", REDFISH_FIRST, STRIPS_ALONE)
+STRIPS = {"a": "10.77.9.31", "b": "10.77.9.32"}
+OUTLETS = (1, 2, 3, 4)
+"""The power strips of a rack with their addresses, and the outlets of each. A node has the outlet of its number."""
+
 SIZES = (2, 3)
 LINKS = (0, 1)
 MOST_GUESTS = 3
@@ -48,8 +54,9 @@ MARK = "KVMHA_LAB"
 
 BMC_USER = "kvmha"
 BMC_PASSWORD = "kvmha"
+COMMUNITY = "kvmha"
 HACLUSTER_PASSWORD = "kvmha-lab"
-"""Both guard nothing: they are reachable only from inside the lab's own namespaces."""
+"""These guard nothing: they are reachable only from inside the lab's own namespaces."""
 
 
 class LabError(UserError):
@@ -108,6 +115,8 @@ class LabPlan(Record):
     """A folder with the modules of DRBD 9 for the nodes' kernel; empty for the kernel's own 8.4."""
     token_ms: int = 0
     """Corosync's token among containers; 0 for that of the templates."""
+    rack: str = ""
+    """With Redfish controllers and two power strips, what fences: "redfish" and then the strips, or "strips" alone."""
 
     @property
     def machines(self) -> tuple[NodePlan, ...]:
@@ -171,7 +180,7 @@ def name_error(name: str) -> str | None:
 def make_plan(
     name: str, *, nodes: int = 3, suite: str = "bookworm", kernel: str = CONTAINER, sbd: str = "",
     quorum_device: bool = False, nfs: bool = False, short_names: bool = False, state: str | None = None,
-    drbd_modules: str = "",
+    drbd_modules: str = "", rack: str = "",
 ) -> LabPlan:  # fmt: skip
     """Return the plan of a lab. Raises LabError for a name, a size, a suite, a kernel or sbd that no lab can have."""
     reason = name_error(name)
@@ -185,6 +194,10 @@ def make_plan(
         raise LabError(f"--kernel: unknown kind: {kernel!r} (expected {' or '.join(KERNELS)})")
     if sbd not in SBD:
         raise LabError(f"--sbd: unknown kind: {sbd!r} (expected {DISK} or {DISKLESS})")
+    if rack not in RACKS:
+        raise LabError(f"--rack: unknown kind: {rack!r} (expected {REDFISH_FIRST} or {STRIPS_ALONE})")
+    if rack and kernel != CONTAINER:
+        raise LabError(f"--rack: needs --kernel {CONTAINER}")
     if quorum_device and (kernel != VAGRANT or nodes != min(SIZES)):
         raise LabError(f"--quorum-device: needs two nodes and --kernel {VAGRANT}")
     if nfs and kernel != UML:
@@ -223,6 +236,7 @@ def make_plan(
         domain="" if short_names else DOMAIN,
         servers=(server,) if nfs else (),
         drbd_modules=drbd_modules and os.path.abspath(drbd_modules),
+        rack=rack,
     )
 
 
