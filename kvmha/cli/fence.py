@@ -15,7 +15,7 @@ from kvmha.errors import UserError
 from kvmha.gather import fence_trials
 from kvmha.nodes.access import NodeAccess
 from kvmha.outages.drill_records import PASSED
-from kvmha.policy import fencing_proof
+from kvmha.policy import fencing_proof, level_proofs
 from kvmha.record import plain
 
 TYPE_CHECKING = False
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from kvmha.facts import Facts
     from kvmha.host import Host
     from kvmha.policy.fencing_proof import PathProof
+    from kvmha.policy.level_proofs import LevelProof
 
 MAYBE_OFF = 1
 """The exit code if a node may still be without power."""
@@ -39,6 +40,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     facts = fence_proof.gather_facts(host)
     paths = fence_proof.choose_paths(facts, args.node)
     access = NodeAccess(host, own_node(host, facts.node_names), is_shared=False)
+    cycle = _make_power_cycle(args, access, facts) if args.power_cycle else None
     paths = tuple(path for path in paths if path.node == access.here or not args.here)
     only_plans = args.dry_run and not args.show
     not_asked: dict[str, str] = {}
@@ -52,16 +54,24 @@ def handler(args: argparse.Namespace, host: Host) -> int:
             not_asked = fence_proof.try_on_other_nodes(access, facts, args.node, count=count, report=_print_progress)
         facts = fence_proof.gather_facts(host)
     has_passed = True
-    if args.power_cycle:
-        has_passed, extra["power_cycle"] = _cycle_power(args, access, facts)
+    if cycle is not None:
+        has_passed, extra["power_cycle"] = _cycle_power(args, cycle)
         facts = fence_proof.gather_facts(host)
     now = host.wall_clock()
     judged = fencing_proof.judge_paths(paths, fence_trials.recorded_trials(facts), now=now)
+    targets = dict.fromkeys(path.target for path in paths)
+    levels = [proof for target in targets for proof in fence_trials.judge_levels(facts, target)]
     if not args.json and not only_plans:
         output.print_table(COLUMNS, _table_rows(judged, now=now))
+        if len(levels) > len(targets):
+            print()
+            output.print_table(LEVEL_COLUMNS, (_level_row(proof, now=now) for proof in levels))
         for line in _result_lines(judged, not_asked, now=now):
             print(line)
-    changes.finish(**_paths_as_json(judged, not_asked, now=now), **extra)
+        for proof in levels:
+            if proof.state == level_proofs.FAILED:
+                print(level_proofs.describe_failure(proof))
+    changes.finish(**_paths_as_json(judged, not_asked, now=now), levels=plain(levels), **extra)
     is_proven = has_passed and judged and all(judgement.is_proven for judgement in judged)
     return 0 if is_proven or (only_plans and judged) else fence_proof.UNPROVEN
 
@@ -71,6 +81,8 @@ def _check_power_cycle_options(args: argparse.Namespace) -> None:
     if not args.power_cycle:
         if args.confirm or args.open_gates:
             raise UserError("--confirm and --override: need --power-cycle")
+        if args.level is not None:
+            raise UserError("--level: needs --power-cycle")
         return
     if not args.node:
         raise UserError("--power-cycle: needs --node")
@@ -78,9 +90,16 @@ def _check_power_cycle_options(args: argparse.Namespace) -> None:
         raise UserError(f"--power-cycle: cannot be used with {'--here' if args.here else '--show'}")
 
 
-def _cycle_power(args: argparse.Namespace, access: NodeAccess, facts: Facts) -> tuple[bool, object]:
+def _make_power_cycle(args: argparse.Namespace, access: NodeAccess, facts: Facts) -> fence_proof.PowerCycle:
+    if args.level is not None and args.level not in list("123456789"):
+        raise UserError(f"--level: invalid number: {args.level} (expected 1 to 9)")
+    return fence_proof.PowerCycle(
+        access, facts, args.node, level=int(args.level or 0), description=args.description, open_gates=args.open_gates
+    )
+
+
+def _cycle_power(args: argparse.Namespace, cycle: fence_proof.PowerCycle) -> tuple[bool, object]:
     """Run and print the drill; return whether it has passed, and its JSON."""
-    cycle = fence_proof.PowerCycle(access, facts, args.node, description=args.description, open_gates=args.open_gates)
     if args.dry_run:
         return True, plan_as_json(cycle.check(TerminalOperator(args)))
     outcome, earlier = cycle.run(TerminalOperator(args))
@@ -149,6 +168,15 @@ def _table_rows(judged: Sequence[PathProof], *, now: float) -> Iterator[tuple[st
         ]
         ages = [fencing_proof.format_age(now - at) if at else "never" for at in (trial.at, trial.cycled_at)]
         yield path.target, path.device, path.node, trial.state, *times, *ages
+
+
+LEVEL_COLUMNS = ("target", "level", "devices", "state", "tested", "off after")
+
+
+def _level_row(proof: LevelProof, *, now: float) -> tuple[str, ...]:
+    age = fencing_proof.format_age(now - proof.at) if proof.at else "never"
+    seconds = f"{proof.off_s:.1f} s" if proof.off_s else "-"
+    return proof.target, str(proof.level), ", ".join(proof.devices), proof.state, age, seconds
 
 
 def _result_lines(judged: Sequence[PathProof], not_asked: dict[str, str], *, now: float) -> Iterator[str]:

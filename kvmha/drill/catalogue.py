@@ -35,6 +35,9 @@ LINK_DELAY, LINKS_CUT, PARTITION, SELF_FENCING = "link-delay", "links-cut", "par
 QEMU_KILLED, SPLIT_BRAIN = "qemu-killed", "split-brain"
 DRAIN, MIGRATE, MIGRATE_ALL, ROLLING_REBOOT = "drain", "migrate", "migrate-all", "rolling-reboot"
 
+FENCING_TESTS = (POWER_CUT, SELF_FENCING)
+"""The drills that prove a fencing level."""
+
 BLACKOUT = "blackout"
 """Not in the table: its runner has to outlive all nodes, and is a part of the lab."""
 

@@ -77,6 +77,8 @@ class DrillContext:
         self.back_at: float | None = None
         self.undone_at: float | None = None
         self.offsets: dict[str, float] = {}
+        self.off_s: dict[str, float] = {}
+        """By fence device, the seconds that it took to switch the target off."""
         self.breaches: list[Breach] = []
         self.command_pid = 0
         """The process of our own command that is under way; 0 for none."""

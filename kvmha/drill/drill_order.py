@@ -80,7 +80,7 @@ def make_order(request: DrillRequest, drill: Drill, snapshot: ClusterSnapshot, h
         percent=int(_parse_number("--percent", request.percent, 1, 99)),
         delay_ms=int(_parse_number("--delay", request.delay, 1, 10_000)),
         nodes=_acting_nodes(drill, node, snapshot, own_name), guests=_moved_guests(drill, node, snapshot),
-        path=request.path or "",
+        path=request.path or "", level=request.level,
         size_mib=int(_parse_number("--size", request.size, 1, 1024 * 1024)) if request.size else 0,
     )  # fmt: skip
 

@@ -12,11 +12,11 @@ from kvmha.alert import Alert
 from kvmha.drill import gated_run
 from kvmha.drill.catalogue import POWER_CUT
 from kvmha.drill.request import DrillRequest
-from kvmha.errors import UserError
+from kvmha.errors import UserError, no_such
 from kvmha.gather import fence_trials
 from kvmha.host import CommandError
+from kvmha.operations.frame import record_task
 from kvmha.outages.drill_records import PASSED
-from kvmha.policy import fencing_proof
 from kvmha.policy.drill_gates import PLACE
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon
@@ -55,6 +55,8 @@ def gather_facts(host: Host) -> Facts:
 def choose_paths(facts: Facts, node: str | None) -> tuple[FencePath, ...]:
     """Return the paths that fence a node, or all paths. Raises UserError if there is none."""
     paths = fence_trials.fence_paths(facts)
+    if not paths and (watched := [name for name in facts.member_names if facts.has_watchdog_fencing(name)]):
+        raise UserError("no fence device to try", fence_trials.advise_self_fencing(node or watched[0]))
     if not paths:
         raise UserError("no fence device to try (pcs stonith create makes one)")
     if node is None:
@@ -121,22 +123,36 @@ def try_on_other_nodes(
 
 
 class PowerCycle:
-    """The drill power-cut as the proof that a node's devices switch its power, and not only answer."""
+    """The drill power-cut as the proof that a level of a node's devices switches its power, and not only answers."""
 
     def __init__(
-        self, access: NodeAccess, facts: Facts, target: str, *, description: str | None, open_gates: Sequence[str]
+        self,
+        access: NodeAccess,
+        facts: Facts,
+        target: str,
+        *,
+        level: int = 0,
+        description: str | None,
+        open_gates: Sequence[str],
     ) -> None:
-        """Raises UserError if this node may use none of the target's devices."""
+        """Raises UserError if this node cannot switch the target by that level, or with 0 by any."""
         self.access = access
+        if target not in facts.member_names:
+            raise no_such("node", target, facts.member_names, option="--node")
         fencers = sorted({path.node for path in fence_trials.fence_paths(facts) if path.target == target} - {target})
         if fencers and access.here not in fencers and PLACE not in open_gates:
             problem = "cannot switch itself off" if target == access.here else f"is not fenced from {access.here}"
-            remedy = advise(f"kvmha fence prove --node {target} --power-cycle", node=fencers[0])
+            option = f" --level {level}" if level else ""
+            remedy = advise(f"kvmha fence prove --node {target} --power-cycle{option}", node=fencers[0])
             raise UserError(f"{target}: {problem}", remedy)
-        used = {(device.id, target, access.here) for device in fence_trials.select_devices(facts, target, access.here)}
-        self.paths = [path for path in fence_trials.fence_paths(facts) if path.way in used]
+        self.level = fence_trials.select_level(facts, target, access.here, level)
         self.request = DrillRequest(
-            drill=POWER_CUT, node=target, destructive=True, description=description, open_gates=tuple(open_gates)
+            drill=POWER_CUT,
+            node=target,
+            level=self.level.number if self.level.switches else 0,
+            destructive=True,
+            description=description,
+            open_gates=tuple(open_gates),
         )
 
     def check(self, operator: Operator) -> Prepared:
@@ -144,11 +160,10 @@ class PowerCycle:
         return gated_run.check_drill(self.access.host, self.request, operator)
 
     def run(self, operator: Operator) -> tuple[Outcome, list[Outcome]]:
-        """Run the drill as ``gated_run.run_drill`` does, and record the paths that it proves."""
+        """Run the drill as a task, as ``gated_run.run_drill`` does."""
         host = self.access.host
-        outcome, earlier = gated_run.run_drill(host, self.request, operator)
-        if outcome.result == PASSED:
-            at = host.wall_clock()
-            trials = [fencing_proof.power_cycle_trial(path, at=at) for path in self.paths]
-            fence_trials.record_trials(host, self.access.here, fence_trials.gather_facts(host), trials)
+        details = f"power cycle of {self.request.node}, level {self.level.number}"
+        with record_task(host, "fence prove", details=details) as operation:
+            outcome, earlier = gated_run.run_drill(host, self.request, operator)
+            operation.end(0 if outcome.result == PASSED else UNPROVEN)
         return outcome, earlier

@@ -56,8 +56,12 @@ def switch_power(context: DrillContext, action: str) -> None:
     """Switch the target's power by its fence device. Raises DrillStopped, CommandError, UserError, OSError."""
     host, order = context.host, context.order
     facts = fence_trials.gather_facts(host)
+    devices = fence_trials.select_devices(facts, order.node, context.access.here, order.level)
     context.struck_at = host.wall_clock()
-    fence_trials.switch_power(host, facts, order.node, context.access.here, action)
+    if action == "off":
+        context.off_s = fence_trials.switch_off(host, facts, devices, order.node)
+    else:
+        fence_trials.switch_devices(host, facts, devices, order.node, action)
     # An agent takes seconds to switch, and to see that it has; the node itself was heard until it was off.
     context.tick()
     context.struck_at = max(context.struck_at, context.watcher.last_seen(order.node))

@@ -60,6 +60,7 @@ def prepare_drill(request: DrillRequest, host: Host) -> Prepared:
         order = drill_order.make_order(request, drill, snapshot, host, access.here)
         expected = drill_order.predict(host, source, drill, order, folder)
     surroundings = preconditions.gather_surroundings(access, wanted, snapshot)
+    surroundings = surroundings.replace(tests_fencing=drill.name in catalogue.FENCING_TESTS)
     gates = drill_gates.join_gates(
         drill_gates.check_gates(
             snapshot, surroundings, target=target, takes_node=drill.takes_node, may_harm=drill.is_destructive

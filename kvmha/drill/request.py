@@ -26,6 +26,8 @@ class DrillRequest(Record):
     backup_command: str = ""
     backup_file: str = ""
     backup_age: str = ""
+    level: int = 0
+    """The fencing level, which only kvmha fence prove names."""
     destructive: bool = False
     open_gates: tuple[str, ...] = ()
     """The gates that count as open."""

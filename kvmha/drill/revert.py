@@ -7,6 +7,7 @@ from kvmha.drill.catalogue import DRAIN, ROLLING_REBOOT
 from kvmha.drill.faults.storage import ADJUST
 from kvmha.errors import UserError
 from kvmha.gather import fence_trials
+from kvmha.gather.fence_trials import PowerUnknown
 from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.outages.drill_records import (
@@ -46,7 +47,7 @@ def revert_fault(access: NodeAccess, order: DrillOrder) -> tuple[str, ...]:
     """Revert a drill's fault; return what was reverted. Raises CommandError, UserError, OSError."""
     drill = catalogue.find_drill(order.drill)
     if drill.made_by == POWER:
-        return _switch_on(access, order.node)
+        return _switch_on(access, order.node, order.level)
     if drill.made_by == COMMANDS or drill.hunts:
         remove_orphaned_moves(access.host, order.guests or (order.guest,), timeout=order.limit_s)
     if drill.name == DRAIN:
@@ -80,8 +81,13 @@ def clean_up_failures(access: NodeAccess, order: DrillOrder) -> None:
         targets = (order.node,) if fails == FAILS_FENCING else facts.member_names
         where = ("--node", order.node) if fails == FAILS_FENCING_THERE else ()
         names = tuple(device.id for node in targets for level in facts.fencing_of(node) for device in level)
+    clean_up_resources(access.host, names, *where)
+
+
+def clean_up_resources(host: Host, names: tuple[str, ...], *where: str) -> None:
+    """Clean up the failures of resources; ``where`` are options of crm_resource. Raises CommandError."""
     for name in dict.fromkeys(names):
-        access.host.run("crm_resource", "--cleanup", "--resource", name, *where, timeout=CLUSTER_TIMEOUT_S, ok=None)
+        host.run("crm_resource", "--cleanup", "--resource", name, *where, timeout=CLUSTER_TIMEOUT_S, ok=None)
 
 
 def _revert_on_each(
@@ -100,17 +106,16 @@ def _revert_on_each(
     return tuple(reverted)
 
 
-def _switch_on(access: NodeAccess, node: str) -> tuple[str, ...]:
+def _switch_on(access: NodeAccess, node: str, level: int = 0) -> tuple[str, ...]:
     facts = fence_trials.gather_facts(access.host)
+    devices = fence_trials.select_devices(facts, node, access.here, level)
     try:
-        if fence_trials.switch_power(access.host, facts, node, access.here, "status") == "on":
-            return ()
-    except CommandError:
+        was_off = fence_trials.restore_power(access.host, facts, devices, node)
+    except PowerUnknown:
         if _answers(access, node):
             return ()
         raise
-    fence_trials.switch_power(access.host, facts, node, access.here, "on")
-    return (f"{node} was switched on",)
+    return (f"{node} was switched on",) if was_off else ()
 
 
 def _answers(access: NodeAccess, node: str) -> bool:

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import kvmha
 from kvmha.drill import cluster_watch, effect, evaluation, inject, revert
+from kvmha.drill.catalogue import POWER_CUT
 from kvmha.drill.context import TICK_S, DrillContext, DrillInputs, DrillStopped
+from kvmha.drill.level_check import LevelCheck
 from kvmha.errors import UserError
 from kvmha.host import SIGTERM, CommandError
 from kvmha.interruption import InterruptHandler
@@ -54,6 +56,7 @@ class DrillRunner:
         self.access = access
         self.inputs = inputs
         self.context = DrillContext(host, access, order, inputs, print_message)
+        self._level_check = LevelCheck(self.context)
         self.journals = ""
         """Of all nodes, for people, once it is over."""
         self._interruption = InterruptHandler()
@@ -74,6 +77,8 @@ class DrillRunner:
             context.offsets = dict(streams.offsets)
             context.log_event(drill_records.BEGINS)
             result, message = self._inject_and_recover()
+            if failure := self._level_check.finish():
+                result, message = BROKEN, message if failure in message else failure
             written = writers.stop_and_verify()
             breaches = evaluation.find_lost_records(written, self.host.wall_clock())
             if result in (PASSED, LATE):
@@ -153,6 +158,7 @@ class DrillRunner:
             result, message = ABORTED, INTERRUPTED
         finally:
             trouble = self._try_revert()
+        self._level_check.record_failure()
         if self._interruption.was_interrupted and result == PASSED:
             result, message = ABORTED, INTERRUPTED
         if trouble:
@@ -171,13 +177,23 @@ class DrillRunner:
 
     def _inject_and_wait(self) -> tuple[str, str]:
         try:
-            inject.inject_fault(self.context)
+            self._level_check.start_test()
+            self._inject()
             effect.wait_for_effect(self.context)
         except DrillStopped as stop:
             return stop.result, str(stop)
         except (CommandError, UserError, OSError) as error:
             return ERROR, str(error)
         return PASSED, ""
+
+    def _inject(self) -> None:
+        try:
+            inject.inject_fault(self.context)
+        except CommandError as error:
+            # A device that has failed may have switched all the same.
+            self._level_check.verify_death(error)
+            raise
+        self._level_check.verify_death()
 
     def _try_revert(self) -> str:
         """Revert the fault; return the error if that fails."""
@@ -206,6 +222,7 @@ class DrillRunner:
         """Clean up what was asked while the fault lasted, and failed only when somebody could note it again."""
         try:
             revert.clean_up_failures(self.access, self.context.order)
+            self._level_check.clean_up_controllers()
         except (CommandError, UserError) as error:
             self.context.report(f"cannot clean up failures: {error}")
 
@@ -228,6 +245,8 @@ class DrillRunner:
             if is_there and context.back_at is None and effect.was_fenced(context):
                 context.back_at = self.host.wall_clock()
                 context.report(f"{context.order.node} is back")
+                if context.order.drill == POWER_CUT:
+                    self._clean_up_failures()
             return not problem[0]
 
         try:

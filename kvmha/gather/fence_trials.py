@@ -1,29 +1,33 @@
 """The paths by which nodes can be fenced, and trials of those that start at this node.
 
-Nothing here switches anything: an agent is asked for its target's power, or whether its device answers.
+A trial switches nothing: an agent is asked for its target's power, or whether its device answers.
 """
 
 from __future__ import annotations
 
 from kvmha.errors import UserError
-from kvmha.facts import facts_from_files
+from kvmha.facts import facts_from_files, fence_levels
 from kvmha.facts.fence_times import fence_timeout, options_digest
-from kvmha.host import CommandError, CommandTimeout
-from kvmha.policy import fencing_proof
+from kvmha.host import CommandError, CommandFailed, CommandTimeout
+from kvmha.policy import fencing_levels, fencing_proof, level_proofs, level_tests
 from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
-from kvmha.tools.fencing import fence_agent
+from kvmha.remedy import advise
+from kvmha.tools.fencing import agent_errors, fence_agent
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_attribute
 from kvmha.tools.pacemaker.cib import parse_timeout_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Mapping, Sequence
 
     from kvmha.facts import Facts
     from kvmha.facts.records import FenceDevice
     from kvmha.host import Host
+    from kvmha.policy.fencing_levels import Level
+    from kvmha.policy.level_proofs import LevelProof
+    from kvmha.policy.level_tests import LevelTest
     from kvmha.tools.fencing.fence_agent import Metadata
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -72,6 +76,26 @@ def recorded_trials(facts: Facts) -> tuple[FenceTrial, ...]:
     """Return what all nodes have written down of their trials."""
     nodes = facts.cib.nodes if facts.cib is not None else ()
     return fencing_proof.parse_node_trials({node.name: node.attributes for node in nodes})
+
+
+def recorded_level_tests(facts: Facts, target: str) -> tuple[LevelTest, ...]:
+    """Return the tests of a node's levels."""
+    return level_tests.parse_tests(target, _attributes_of(facts, target))
+
+
+def judge_levels(facts: Facts, target: str) -> tuple[LevelProof, ...]:
+    """Return what the cluster has kept of the proofs of a node's levels."""
+    paths = fence_paths(facts)
+    trials = recorded_trials(facts)
+    levels = fence_levels.list_levels(facts, target, users=set(facts.member_names) - {target})
+    fenced_at = fencing_proof.find_kept_fencing(target, _attributes_of(facts, target), paths, trials) or None
+    tests = recorded_level_tests(facts, target)
+    return level_proofs.judge_levels(target, levels, paths, trials, tests, fenced_at=fenced_at)
+
+
+def _attributes_of(facts: Facts, name: str) -> Mapping[str, str]:
+    nodes = facts.cib.nodes if facts.cib is not None else ()
+    return next((node.attributes for node in nodes if node.name == name), {})
 
 
 def try_paths(
@@ -124,6 +148,12 @@ def record_trials(host: Host, node: str, facts: Facts, new_trials: Iterable[Fenc
     host.run(*argv, timeout=CLUSTER_LIMIT)
 
 
+def record_level_test(host: Host, facts: Facts, test: LevelTest) -> None:
+    """Write the beginning or the result of a test into its target's attribute. Raises CommandError."""
+    text = level_tests.format_tests(level_tests.add_test(recorded_level_tests(facts, test.target), test))
+    host.run(*crm_attribute.set_node_attribute_argv(test.target, level_tests.ATTRIBUTE, text), timeout=CLUSTER_LIMIT)
+
+
 def record_fencings(host: Host, facts: Facts, status: ClusterStatus) -> None:
     """Keep the real fencings of the cluster's history with the proofs. Raises CommandError."""
     attributes = {node.name: node.attributes for node in facts.cib.nodes} if facts.cib is not None else {}
@@ -148,37 +178,118 @@ def switch_power(host: Host, facts: Facts, target: str, node: str, action: str) 
 
 def switch_devices(host: Host, facts: Facts, devices: Iterable[FenceDevice], target: str, action: str) -> str:
     """Do the same by the devices of one level. Raises CommandError, OSError, ValueError."""
-    states = set()
-    for device in devices:
-        limit_s = _switch_limit(facts, device, action)
-        metadata = fence_agent.metadata(host, device.agent, timeout=limit_s)
-        params = fence_agent.resolve_secrets(host, device.id, device.params)
-        values = fence_agent.build_options(params, metadata, action=action, target=target)
-        program = fence_agent.program_path(device.agent)
-        try:
-            done = host.run(
-                program, given=fence_agent.format_stdin(values), timeout=limit_s,
-                ok=_ok_codes(fence_agent.STATUS) if action == fence_agent.STATUS else (0,),
-            )  # fmt: skip
-        except CommandError as error:
-            raise CommandError((program,), f"{action}: {fence_agent.mask_secrets(str(error), params)}") from None
-        states.add(OFF if done.rc == fence_agent.IS_OFF else ON)
+    devices = tuple(devices)
+    if action == "reboot" and len(devices) > 1:
+        # As Pacemaker does: a node with two supplies would never be without both.
+        switch_devices(host, facts, devices, target, OFF)
+        switch_devices(host, facts, devices, target, ON)
+        return action
+    states = {_run_agent(host, facts, device, target, action)[0] for device in devices}
     if action != fence_agent.STATUS:
         return action
     return states.pop() if len(states) == 1 else "mixed"
 
 
-def select_devices(facts: Facts, target: str, node: str) -> tuple[FenceDevice, ...]:
-    """Return the devices by which a node is switched from this one. Raises UserError where there are none.
+def switch_off(host: Host, facts: Facts, devices: Iterable[FenceDevice], target: str) -> dict[str, float]:
+    """Switch a node off; return by device the seconds, without its delay. Raises CommandError, OSError, ValueError."""
+    return {
+        device.id: max(_run_agent(host, facts, device, target, OFF)[1] - device.agent_delay_s, 0.0)
+        for device in devices
+    }
 
-    Devices without levels are one alternative each; those of one level switch one power supply each.
+
+class PowerUnknown(CommandError):
+    """A device has not told whether its target has power."""
+
+
+def restore_power(host: Host, facts: Facts, devices: Sequence[FenceDevice], target: str) -> bool:
+    """Switch on each device that is off, also after another has failed; tell whether one was off.
+
+    Raises CommandError for a device that stays off, else PowerUnknown; OSError, ValueError.
     """
-    for level in facts.fencing_of(target):
-        if all(node not in device.banned for device in level):
-            return tuple(level)
+    was_off = False
+    errors: list[CommandError] = []
+    for device in devices:
+        state = ""
+        try:
+            state = _run_agent(host, facts, device, target, fence_agent.STATUS)[0]
+            if state == OFF:
+                was_off = True
+                _run_agent(host, facts, device, target, ON)
+        except CommandError as error:
+            errors.append(error if state else PowerUnknown(error.argv, str(error).partition(" ")[2]))
+    if errors:
+        raise min(errors, key=lambda error: isinstance(error, PowerUnknown))
+    return was_off
+
+
+def _run_agent(host: Host, facts: Facts, device: FenceDevice, target: str, action: str) -> tuple[str, float]:
+    """Run an action; return the power that ``status`` has found, and the seconds that the agent took."""
+    limit_s = _switch_limit(facts, device, action)
+    metadata = fence_agent.metadata(host, device.agent, timeout=limit_s)
+    params = fence_agent.resolve_secrets(host, device.id, device.params)
+    values = fence_agent.build_options(params, metadata, action=action, target=target)
+    program = fence_agent.program_path(device.agent)
+    began = host.now()
+    try:
+        done = host.run(program, given=fence_agent.format_stdin(values), timeout=limit_s, ok=_ok_codes(action))
+    except CommandError as error:
+        raise CommandError((program,), f"{action}: {_describe_error(error, device, params)}") from None
+    return OFF if done.rc == fence_agent.IS_OFF else ON, host.now() - began
+
+
+def _describe_error(error: CommandError, device: FenceDevice, params: Mapping[str, str]) -> str:
+    if isinstance(error, CommandFailed):
+        return f"{device.agent} {agent_errors.describe_failure(error.done, params)}"
+    return fence_agent.mask_secrets(str(error), params)
+
+
+def select_level(facts: Facts, target: str, node: str, number: int = 0) -> Level:
+    """Return the level by which a node is switched from this one: that of a number, or the first with power switches.
+
+    Without any power switch it is the first with a device that acts, such as sbd's disk. Raises UserError.
+    """
+    levels = fence_levels.list_levels(facts, target, users=(node,))
+    if number:
+        _check_level(facts, target, node, number, levels)
+        return next(level for level in levels if level.number == number)
+    acting = (level for level in levels if _list_acting(facts, level))
+    chosen = fencing_levels.find_switching_level(levels) or next(acting, None)
+    if chosen is not None:
+        return chosen
+    if level_proofs.list_resetting(levels):
+        raise UserError(f"{target}: no fence device switches its power", advise_self_fencing(target))
     raise UserError(
         f"{target}: no fence device may be used from {node} (check the devices and their location constraints)"
     )
+
+
+def _check_level(facts: Facts, target: str, node: str, number: int, usable: Sequence[Level]) -> None:
+    levels = {level.number: level for level in fence_levels.list_levels(facts, target)}
+    if number not in levels:
+        known = "; ".join(f"{level.number}: {', '.join(level.names)}" for level in levels.values())
+        raise UserError(f"--level: {target} has no level {number} that can fence it (levels: {known or 'none'})")
+    level = levels[number]
+    subject = f"--level: level {number} of {target} ({', '.join(level.names)})"
+    if not level.switches:
+        remedies = [advise_self_fencing(target)] if level_proofs.list_resetting([level]) else []
+        raise UserError(f"{subject} switches no power", *remedies)
+    if number not in (each.number for each in usable):
+        raise UserError(f"{subject} may not be used from {node} (run this on another node)")
+
+
+def advise_self_fencing(target: str) -> str:
+    """Return the drill that proves a node's watchdog."""
+    return advise(f"kvmha drill run self-fencing --node {target} --destructive", "proves its watchdog")
+
+
+def select_devices(facts: Facts, target: str, node: str, number: int = 0) -> tuple[FenceDevice, ...]:
+    """Return the devices of ``select_level`` that are switched, one for each power supply. Raises UserError."""
+    return _list_acting(facts, select_level(facts, target, node, number))
+
+
+def _list_acting(facts: Facts, level: Level) -> tuple[FenceDevice, ...]:
+    return fence_levels.get_configured(facts, level.switches or level.acting)
 
 
 def query_limit(device: FenceDevice) -> float:
@@ -228,9 +339,9 @@ def _try_path(
                 given=fence_agent.format_stdin(values),
             )  # fmt: skip
         except CommandError as error:
-            # An agent says several things when it fails, and the last line may be empty.
-            message = f"no answer in {query_limit(device):g} s" if isinstance(error, CommandTimeout) else str(error)
-            return _failed_trial(host, path, fence_agent.mask_secrets(message, params)).replace(seconds=tuple(seconds))
+            is_silent = isinstance(error, CommandTimeout)
+            message = f"no answer in {query_limit(device):g} s" if is_silent else _describe_error(error, device, params)
+            return _failed_trial(host, path, message).replace(seconds=tuple(seconds))
         seconds.append(round(host.now() - began, 3))
         state = ANSWERS if action != fence_agent.STATUS else ON if done.rc == fence_agent.IS_ON else OFF
     return _new_trial(host, path, state).replace(seconds=tuple(seconds))

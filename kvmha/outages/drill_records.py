@@ -102,6 +102,8 @@ class DrillOrder(Record):
     """All that it moves."""
     path: str = ""
     size_mib: int = 0
+    level: int = 0
+    """The fencing level that switches the power; 0 for the first that can."""
 
     @property
     def targets(self) -> tuple[str, ...]:

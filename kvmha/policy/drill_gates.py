@@ -6,7 +6,7 @@ harm is done to a node only where the others have room for its guests, and are p
 
 from __future__ import annotations
 
-from kvmha.policy import failover, fencing_proof, placement, quorum
+from kvmha.policy import failover, fencing_proof, level_proofs, placement, quorum
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.record import Record
@@ -60,6 +60,8 @@ class DrillContext(Record):
     that of two at the same time at least one sees the other."""
     backup: BackupState | None = None
     """None where none is demanded."""
+    tests_fencing: bool = False
+    """The drill proves a fencing level itself."""
 
 
 def check_gates(
@@ -84,7 +86,7 @@ def _check_all(
         yield _place_gate(target, around.here)
     if may_harm:
         yield _room_gate(snapshot)
-        yield _fencing_gate(snapshot, target, around.now)
+        yield _fencing_gate(snapshot, target, around)
     if around.backup is not None:
         yield _backup_gate(around.backup)
     if around.window:
@@ -221,16 +223,35 @@ def _room_gate(snapshot: ClusterSnapshot) -> Gate:
     return Gate(name=ROOM, is_open=plans.holds is True, said=plans.said, remedy=remedy)
 
 
-def _fencing_gate(snapshot: ClusterSnapshot, target: str, now: float) -> Gate:
+def _fencing_gate(snapshot: ClusterSnapshot, target: str, around: DrillContext) -> Gate:
+    now = around.now
     if not snapshot.is_fencing_on:
         return Gate(
             name=FENCING, is_open=False, said="fencing is off", remedy=advise("pcs property set stonith-enabled=true")
         )
+    node = snapshot.node(target)
+    levels = level_proofs.judge_node(snapshot, node) if node is not None else ()
+    failed = [proof for proof in levels if proof.state == level_proofs.FAILED]
+    if failed and not around.tests_fencing:
+        remedy = advise("kvmha status", "says how to prove it again")
+        return Gate(name=FENCING, is_open=False, said=level_proofs.describe_failure(failed[0]), remedy=remedy)
     paths = [path for path in snapshot.fence_paths if path.target == target]
+    if not paths and node is not None and node.has_watchdog_fencing:
+        return _watchdog_gate(
+            target, is_proven=all(proof.state == level_proofs.PROVEN for proof in levels), around=around
+        )
     judged = fencing_proof.judge_paths(paths, snapshot.fence_trials, now=now)
     is_proven, message = fencing_proof.summarize_proofs(judged, now=now)
     remedy = "" if is_proven else advise(f"kvmha fence prove --node {target}", place="on every node")
     return Gate(name=FENCING, is_open=is_proven is True, said=message, remedy=remedy)
+
+
+def _watchdog_gate(target: str, *, is_proven: bool, around: DrillContext) -> Gate:
+    """Judge a node that only its watchdog fences: there is no device to ask."""
+    if is_proven or around.tests_fencing:
+        return Gate(name=FENCING, is_open=True, said=f"its watchdog fences {target}")
+    remedy = advise(f"kvmha drill run self-fencing --node {target} --destructive", "proves it")
+    return Gate(name=FENCING, is_open=False, said=f"the watchdog of {target} is not proven", remedy=remedy)
 
 
 def check_disks(snapshot: ClusterSnapshot) -> Gate:

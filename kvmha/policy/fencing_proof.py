@@ -34,7 +34,7 @@ FRESH_S = 2 * DAY_S
 TIMES_KEPT = 9
 """How many times of answers are kept for each path, those of earlier days among them."""
 
-SAID_LIMIT = 160
+SAID_LIMIT = 240
 
 ON, OFF, ANSWERS, FAILED = "on", "off", "answers", "failed"
 """What a trial found: the target's power, that the device answers without telling that, or nothing that would serve."""

@@ -26,6 +26,9 @@ VERSION = 1
 PASSED, FAILED, BEGUN = "passed", "failed", "begun"
 """The node died and no other; it ran on, another died, or a device failed; the test is under way, or was cut short."""
 
+LONGEST_TEST_S = 600.0
+CLOCKS_APART_S = 2.0
+
 
 class LevelTest(Record):
     """One test of one level of a node."""
@@ -55,6 +58,14 @@ def add_test(before: Iterable[LevelTest], test: LevelTest) -> tuple[LevelTest, .
     return (*kept, test)
 
 
+def is_during_test(tests: Iterable[LevelTest], at: float) -> bool:
+    """Tell whether a test had switched its node off, or cut it off, at a moment."""
+    # Pacemaker's history has whole seconds, by the clock of another node.
+    return any(
+        test.at - CLOCKS_APART_S <= at <= (test.ended_at or test.at + LONGEST_TEST_S) + CLOCKS_APART_S for test in tests
+    )
+
+
 def find_off_times(tests: Iterable[LevelTest], paths: Iterable[FencePath]) -> dict[tuple[str, str], float]:
     """Return by device and target the seconds that switching off took, where the device is still the same."""
     current = {(path.device, path.target): path.options for path in paths}
@@ -75,7 +86,7 @@ def format_tests(tests: Iterable[LevelTest]) -> str:
             "at": int(test.at),
             "result": test.result,
             "ended_at": int(test.ended_at),
-            "said": test.said[: 2 * SAID_LIMIT],
+            "said": test.said[:SAID_LIMIT],
             "off_s": {device: round(seconds, 2) for device, seconds in test.off_s.items()},
         }
         for test in tests

@@ -5,6 +5,7 @@ Invariant: a guest of a node that is not fenced is never said to be off.
 
 from __future__ import annotations
 
+from kvmha.policy import level_tests
 from kvmha.policy.protection import BAD, REDUCED
 from kvmha.policy.protection.records import NodeLoss, format_first_three
 
@@ -57,8 +58,10 @@ def _describe_fenced(
         if at - EARLY_S <= started.get((guest.name, place), -RECENT_S) <= at + RECOVERY_S
     }
     starts = format_first_three([f"{guest} on {place}" for guest, place in places.items()])
+    tests = level_tests.parse_tests(node.name, node.attributes)
+    occasion = " in a test" if level_tests.is_during_test(tests, at) else ""
     return NodeLoss(
         node=node.name, level=REDUCED if node.is_online else BAD, fenced_at=at, guests=tuple(places),
-        said=f"{node.name} was fenced, and is {'back' if node.is_online else 'offline'}",
+        said=f"{node.name} was fenced{occasion}, and is {'back' if node.is_online else 'offline'}",
         outcome=f"the cluster has then started {starts}" if places else "",
     )  # fmt: skip

@@ -1075,6 +1075,45 @@ status-old-fence-trial:
   tests:
     - unit/cli/test_fence.py::test_a_device_that_was_changed_is_to_be_tried_again
 
+level-proof-of-another:
+  harm: the test of other outlets, or of other options, proves a level that would leave its node running
+  file: policy/level_proofs.py
+  text: 'if test.options == options or is_among:'
+  instead: 'if True:'
+  tests:
+    - unit/policy/test_level_proofs.py::test_a_test_counts_for_its_own_level_and_options_only
+
+level-proof-by-blind-fencing:
+  harm: a fencing that has succeeded by a wrong outlet counts as its proof
+  file: policy/level_proofs.py
+  text: ' and len(levels) == 1 and not is_blind'
+  tests:
+    - unit/policy/test_level_proofs.py::test_a_real_fencing_counts_only_where_it_shows_what_has_stopped_the_node
+
+level-node-runs-on:
+  harm: a wrong outlet is not reported, and a fencing would start guests twice
+  file: drill/level_check.py
+  text: 'if context.watcher.last_seen(target) > since and not effect.was_fenced(context):'
+  instead: 'if False:'
+  tests:
+    - sim/test_fence_proofs.py::test_an_empty_outlet_fails_the_proof_and_gets_its_power_back
+
+level-failed-gate:
+  harm: a drill has a node fenced by a level that is known to leave it running
+  file: policy/drill_gates.py
+  text: 'if failed and not around.tests_fencing:'
+  instead: 'if False:'
+  tests:
+    - sim/test_fence_proofs.py::test_an_empty_outlet_fails_the_proof_and_gets_its_power_back
+
+level-other-node-dies:
+  harm: a level that switches off another node is not reported
+  file: drill/level_check.py
+  text: 'if lost := [node for node in others if self._is_lost(node)]:'
+  instead: 'if lost := []:'
+  tests:
+    - sim/test_fence_proofs.py::test_the_outlet_of_another_node_fails_the_proof
+
 # -------------------------------------------------------------------------------------------------------- guests
 
 guest-shares-disk:

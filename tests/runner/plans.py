@@ -63,8 +63,8 @@ ALONE = tuple(
     f"tests/lab/test_{name}.py"
     for name in (
         "ansible", "booth", "debian_13", "disaster", "floating_ip_links", "getting_started", "ipsec", "modular_libvirt",
-        "package_split", "pcs_cluster", "release_upgrade", "second_site_page", "silence", "site_clusters",
-        "site_upgrade", "survivor",
+        "package_split", "pcs_cluster", "rack", "rack_splits", "release_upgrade", "second_site_page", "silence",
+        "site_clusters", "site_upgrade", "survivor",
     )
 )  # fmt: skip
 """Slow tests whose own labs have the templates' short token, kernels of their own, or a compiler at work."""

@@ -296,7 +296,7 @@ class Operator:
         if remedy.words[1:3] not in HARMLESS:
             for word in remedy.words:
                 self.world.guests.allow(word, END, STOP, REWIND, DROP)
-        if "--power-cycle" in remedy.words:
+        if "--power-cycle" in remedy.words or "self-fencing" in remedy.words:
             # The operator confirms by its name that this host loses its power.
             invariants.excuse(self.world, self.world.nodes[remedy.words[remedy.words.index("--node") + 1]])
         type_remedy(self.world, remedy, printed_on)

@@ -22,6 +22,7 @@ CHANGE_NO_CLUSTER = {
 
 STEPS_OF_OTHERS = {
     "pool at-node", "site answer", "fence power-on", "drill at-node strike", "drill at-node undo", "image at-node",
+    "drill at-node guard-power",
 }  # fmt: skip
 """Other verbs and services call them, and they run in the cases of those."""
 

@@ -149,9 +149,9 @@ def _add_at_node(verbs: Any) -> None:
         "at-node", description="Internal, for kvmha drill run: inject or revert a fault on this node."
     )
     actions = parser.add_subparsers(metavar="WORD", required=True)
-    for name in ("hello", "watch", "undo", "ready", "strike", "hunt", "hunted", "load", "guard"):
+    for name in ("hello", "watch", "undo", "ready", "strike", "hunt", "hunted", "load", "guard", "guard-power"):
         action = actions.add_parser(name)
-        action.set_defaults(handler=run_late(f"drill.at_node.{name}"))
+        action.set_defaults(handler=run_late(f"drill.at_node.{name.replace('-', '_')}"))
         if name == "watch":
             action.add_argument("--interval", type=float, default=0.25)
         if name in ("ready", "strike"):

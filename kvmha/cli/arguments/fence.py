@@ -60,6 +60,9 @@ def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
         "the cluster fences it and runs its guests elsewhere, and the node returns",
     )  # fmt: skip
     parser.add_argument(
+        "--level", metavar="N", help="for --power-cycle: the fencing level (default: the first that switches power)"
+    )
+    parser.add_argument(
         "--confirm", metavar="NODE", help="for --power-cycle: the name of the node that is switched off"
     )
     add_override_gate(parser, "for --power-cycle: run the drill although this gate is closed")

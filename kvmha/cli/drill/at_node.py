@@ -65,3 +65,11 @@ def guard(args: argparse.Namespace, host: Host) -> int:
     for line in orphaned.guard_runner(NodeAccess(host)):
         print(line, flush=True)
     return 0
+
+
+def guard_power(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.drill import level_check
+
+    if message := level_check.guard_power(NodeAccess(host)):
+        print(message, flush=True)
+    return 0

@@ -108,7 +108,8 @@ def plan_lines(prepared: Prepared) -> Iterator[str]:
     """Yield the plan for people."""
     drill, order = prepared.drill, prepared.order
     yield f"drill {drill.name} of {order.guest or order.node}"
-    yield f"  does: {drill.message}{f' (link {order.link})' if order.link else ''}"
+    which = f" (link {order.link})" if order.link else f" (level {order.level})" if order.level else ""
+    yield f"  does: {drill.message}{which}"
     yield f"  reverted: {drill.undone}"
     if order.hold_s:
         yield f"  duration: {order.hold_s:g} s at most"

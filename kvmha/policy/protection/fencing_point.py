@@ -5,9 +5,11 @@ from __future__ import annotations
 from kvmha.policy import (
     drill_gates,
     fencing_proof,
+    level_proofs,
     stopped_resources,
 )
 from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
+from kvmha.policy.level_proofs import FAILED, POWER_CYCLE, PROVEN, REAL_FENCING, UNFINISHED, LevelProof
 from kvmha.policy.protection.records import (
     BAD,
     REDUCED,
@@ -32,6 +34,12 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") 
     if bare:
         remedy = f"add a fence device for {bare}, or let the other nodes use the existing device (pcs constraint)"
         return point.replace(said=f"nothing can fence {bare}", remedy=enable or remedy)
+    levels = [proof for node in snapshot.members for proof in level_proofs.judge_node(snapshot, node)]
+    wrong = [proof for proof in levels if proof.state == FAILED]
+    if wrong:
+        condition = "when its options and cables are corrected:"
+        remedy = _advise_test(snapshot, levels, wrong[0], now, here, condition=condition)
+        return point.replace(said="; ".join(map(level_proofs.describe_failure, wrong)), remedy=remedy)
     failed = {failure.resource for failure in snapshot.failures}
     devices = [resource for resource in snapshot.resources if resource.kind == FENCING]
     ill = [device.name for device in devices if device.is_failed or device.name in failed]
@@ -51,7 +59,7 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") 
     tried = _judge_trials(snapshot, now)
     if tried.level == BAD:
         return tried
-    cycled = _judge_power_cycles(snapshot, now, here)
+    cycled = _judge_levels(snapshot, levels, now, here)
     is_well = cycled.level == tried.level == WELL
     return cycled.replace(
         level=WELL if is_well else REDUCED,
@@ -61,41 +69,82 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") 
     )
 
 
-def _judge_power_cycles(snapshot: ClusterSnapshot, now: float | None, here: str) -> ProtectionPoint:
-    """Say how long ago each node was really fenced."""
-    point = ProtectionPoint(name="fencing", level=WELL, said="proven on every node")
-    unproven = [node.name for node in snapshot.members if node.fenced_at is None]
+def _judge_levels(snapshot: ClusterSnapshot, levels: list[LevelProof], now: float | None, here: str) -> ProtectionPoint:
+    """Say which levels have really stopped their nodes, and how long ago."""
+    has_levels = len({proof.target for proof in levels}) < len(levels)
+    point = ProtectionPoint(
+        name="fencing", level=WELL, said=f"{'each level is ' if has_levels else ''}proven on every node"
+    )
+    unproven = [proof for proof in levels if proof.state != PROVEN]
     if unproven:
-        message = f"the devices answer, but never switched off {', '.join(unproven)} in a test"
-        target = next((name for name in unproven if name != here), here)
-        return point.replace(level=REDUCED, said=message, remedy=_advise_power_cycle(snapshot, target, now, here))
-    oldest = min(snapshot.members, key=lambda node: node.fenced_at or 0.0, default=None)
-    if oldest is None or oldest.fenced_at is None or now is None:
+        # A first level goes first: the cluster relies on it in the tests of the others.
+        first = min(unproven, key=lambda proof: (proof.level, proof.target == here))
+        message = _describe_unproven(levels, unproven, has_levels=has_levels)
+        return point.replace(level=REDUCED, said=message, remedy=_advise_test(snapshot, levels, first, now, here))
+    oldest = min(levels, key=lambda proof: proof.at or 0.0, default=None)
+    if oldest is None or oldest.at is None or now is None:
         return point
-    age_s = now - oldest.fenced_at
-    point = point.replace(said=f"{point.said}; {oldest.name} was last fenced {fencing_proof.format_age(age_s)}")
+    age_s = now - oldest.at
+    by_level = f" by level {oldest.level}" if has_levels else ""
+    age = fencing_proof.format_age(age_s)
+    point = point.replace(said=f"{point.said}; {oldest.target} was last fenced{by_level} {age}")
     if age_s < STALE_PROOF_S:
         return point
-    return point.replace(level=REDUCED, remedy=_advise_power_cycle(snapshot, oldest.name, now, here))
+    return point.replace(level=REDUCED, remedy=_advise_test(snapshot, levels, oldest, now, here))
 
 
-def _advise_power_cycle(snapshot: ClusterSnapshot, target: str, now: float | None, here: str) -> str:
-    """Return the test of a node's fencing, on a node that may use its device."""
+def _describe_unproven(levels: list[LevelProof], unproven: list[LevelProof], *, has_levels: bool) -> str:
+    unfinished = [proof for proof in unproven if proof.state == UNFINISHED]
+    ending = f"; the test of {_name_levels(unfinished)} has not ended with a result" if unfinished else ""
+    if has_levels:
+        proven = _name_levels([proof for proof in levels if proof.state == PROVEN]) or "no level"
+        return f"proven: {proven}; not proven: {_name_levels(unproven)}{ending}"
+    nodes = ", ".join(proof.target for proof in unproven)
+    if all(proof.method == level_proofs.SELF_FENCING for proof in unproven):
+        return f"the watchdogs never reset {nodes} in a test{ending}"
+    return f"the devices answer, but never switched off {nodes} in a test{ending}"
+
+
+def _name_levels(proofs: list[LevelProof]) -> str:
+    """Return such words as "level 1 of n1, n2 and level 2 of n1"."""
+    return " and ".join(
+        f"level {number} of {', '.join(proof.target for proof in proofs if proof.level == number)}"
+        for number in sorted({proof.level for proof in proofs})
+    )
+
+
+def _advise_test(
+    snapshot: ClusterSnapshot,
+    levels: list[LevelProof],
+    proof: LevelProof,
+    now: float | None,
+    here: str,
+    *,
+    condition: str = "",
+) -> str:
+    """Return the test of a level, on a node that may use its devices."""
     # While a node is missing, one more without power may be the end of the cluster.
     if snapshot.is_quorate is False or not all(node.is_usable for node in snapshot.members):
         return ""
-    testers = [path.node for path in snapshot.fence_paths if path.target == target and path.node != target]
-    if not testers:
-        # Only its watchdog fences it.
+    target = proof.target
+    testers = [node.name for node in snapshot.members if node.name != target]
+    command = f"kvmha drill run self-fencing --node {target} --destructive"
+    if proof.method == POWER_CYCLE:
+        ways = {path.way for path in snapshot.fence_paths}
+        testers = [node for node in testers if all((device, target, node) in ways for device in proof.devices)]
+        first = next(each for each in levels if each.target == target and each.method == POWER_CYCLE)
+        level = "" if first == proof else f" --level {proof.level}"
+        command = f"kvmha fence prove --node {target} --power-cycle{level}"
+    if proof.method == REAL_FENCING or not testers:
         return advise(f"pcs stonith fence {target}", condition=f"when {target} runs no guest:")
     tester = here if here in testers else testers[0]
     no_jobs: dict[str, dict[str, str]] = {node.name: {} for node in snapshot.members}
-    context = drill_gates.DrillContext(here=tester, now=now or 0.0, minute=0, operations=no_jobs)
+    context = drill_gates.DrillContext(here=tester, now=now or 0.0, minute=0, operations=no_jobs, tests_fencing=True)
     gates = drill_gates.check_gates(snapshot, context, target=target, takes_node=True)
     return advise(
-        f"kvmha fence prove --node {target} --power-cycle",
+        command,
         node="" if tester == here else tester,
-        condition="" if all(gate.is_open for gate in gates) else "when all else is well:",
+        condition=condition or ("" if all(gate.is_open for gate in gates) else "when all else is well:"),
     )
 
 

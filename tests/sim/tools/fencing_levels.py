@@ -10,6 +10,7 @@ from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
 from tests.sim.pace import Pace
 from tests.sim.programs import Exit, program
 from tests.sim.system_calls import CHECKOUT, outside
+from tests.sim.tools.firewall import Firewall
 from tests.sim.tools.sbd import Sbd
 
 SILENCE_S = 20.0
@@ -28,10 +29,30 @@ def read_watchdog_wait_s(cib):
     return parse_timeout_ms(cib.find_property("stonith-watchdog-timeout", "0")) / 1000
 
 
+class EmptyOutlet:
+    """Any outlet that feeds no node; a part of the world."""
+
+    cables = ()
+
+    def __init__(self, _world):
+        self.dead_outlets = set()
+        self.switchings = []
+
+    def power_off(self):
+        self.switchings.append("off")
+
+    def power_on(self):
+        self.switchings.append("on")
+
+
+def is_blocked(node, options):
+    return options["ip"] in node.part(Firewall).blocked_devices
+
+
 def find_switched(world, options):
     """Return the node that a device with these options switches; None if the device does not answer."""
     if options["ip"] in STRIPS:
-        return world.nodes.get(f"n{options['plug']}")
+        return world.nodes.get(f"n{options['plug']}") or world.part(EmptyOutlet)
     node = world.find_node(options["ip"])
     return node if node is not None and node.has_controller and has_live_cable(node) else None
 
@@ -109,7 +130,7 @@ class Fencing:
             self.end(None, False)
             return
         node = find_switched(self.world, options)
-        if node is None:
+        if node is None or is_blocked(self.world.nodes[delegate], options):
             # The "on" after a level's "off" may fail.
             self.world.after(SILENCE_S, self._finish_device if action == "on" != self.action else self._fail_level)
             return
@@ -160,7 +181,7 @@ def run_agent(process):
     options = dict(line.split("=", 1) for line in process.read_input().splitlines())
     node = find_switched(process.world, options)
     action = options["action"]
-    if node is None:
+    if node is None or is_blocked(process.node, options):
         if process.world.find_node(options["ip"]):
             process.world.sleep(SILENCE_S)
         raise Exit(1, "ERROR: Failed: Unable to obtain correct plug status or plug is not available")

@@ -1,6 +1,8 @@
-"""nft, as far as a drill cuts all links of a node with it; and what the drill partition waits by."""
+"""nft, as far as a drill cuts all links or blocks fence devices with it; and what the drill partition waits by."""
 
 from __future__ import annotations
+
+import re
 
 from kvmha.drill.faults import NFT_TABLE
 from tests.sim.programs import Exit, NotPlayed, program
@@ -11,19 +13,25 @@ class Firewall:
 
     def __init__(self, node):
         self.node, self.has_table = node, False
+        self.blocked_devices = frozenset()
+        """The addresses of the fence devices that the node does not reach."""
         self.rejects_migrations = False
         """A rule of the site, which outlasts a boot."""
 
     def load(self, rules):
-        if not all(f'{way}ifname "eth0" drop;' in rules for way in "io"):
+        cuts_links = all(f'{way}ifname "eth0" drop;' in rules for way in "io")
+        if not cuts_links and "drop" in re.sub(r"ip [sd]addr 10\.77\.9\.\d+ drop", "", rules):
             raise NotPlayed(f"nft: rules that do not cut all links:\n{rules}")
         self.has_table = True
-        self.node.world.cut_off(self.node)
+        self.blocked_devices = frozenset(re.findall(r"ip daddr (\S+) drop", rules))
+        if cuts_links:
+            self.node.world.cut_off(self.node)
 
     def delete(self):
         if not self.has_table:
             raise Exit(1, "Error: Could not process rule: No such file or directory")
         self.has_table = False
+        self.blocked_devices = frozenset()
         self.node.world.cut_off(self.node, False)
 
     def power_off(self):

@@ -9,6 +9,9 @@ from tests.sim.programs import Exit, NotPlayed, program
 def getent(process):
     if process.argv[1] != "ahosts":
         raise NotPlayed(" ".join(process.argv))
+    if process.argv[2].startswith("10.77.9."):
+        # A fence device.
+        return f"{process.argv[2]:15} STREAM {process.argv[2]}\n"
     node = process.world.find_node(process.argv[2])
     if node is None or not node.addresses:
         raise Exit(2)

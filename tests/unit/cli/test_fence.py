@@ -149,17 +149,26 @@ def drill(two, monkeypatch):
 CYCLE = ("fence", "prove", "--node", "n2", "--power-cycle")
 
 
-@pytest.mark.parametrize(("result", "is_kept"), [("passed", True), ("late", False)])
-def test_a_power_cycle_is_the_drill_and_counts_only_where_that_passed(two, drill, capsys, result, is_kept):
+@pytest.mark.parametrize(("result", "code"), [("passed", 0), ("late", 1)])
+def test_a_power_cycle_is_the_drill_and_ends_as_that_does(two, drill, capsys, result, code):
     two.result = result
-    assert main([*CYCLE, "--confirm", "n2", "--despite", "room", "--json"], two) == (0 if is_kept else 1)
+    assert main([*CYCLE, "--confirm", "n2", "--despite", "room", "--json"], two) == code
     printed = json.loads(capsys.readouterr().out)
     assert (drill, printed["power_cycle"]["result"], printed["dry_run"]) == ([result], result, False)
-    assert [row["cycled_at"] for row in printed["paths"]] == [two.clock if is_kept else None]
-    # What is tried every day afterwards keeps it.
-    two.clock += 86400
-    main(["fence", "prove", "--here"], two)
-    assert ("24 hours ago" in capsys.readouterr().out) is is_kept
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        (("fence", "prove", "--level", "2"), "--level: needs --power-cycle"),
+        ((*CYCLE, "--level", "0"), "--level: invalid number: 0 (expected 1 to 9)"),
+        ((*CYCLE, "--level", "2"), "--level: n2 has no level 2 that can fence it (levels: 1: f2)"),
+    ],
+)
+def test_a_wrong_level_is_refused_before_anything_is_tried(two, drill, capsys, words, message):
+    assert main(list(words), two) == 2
+    assert message in capsys.readouterr().err
+    assert (drill, two.kept) == ([], {})
 
 
 @pytest.mark.parametrize("option", ["--confirm=n2", "--dry-run"])

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from kvmha.drill import catalogue, effect, inject, revert, runner
+from kvmha.drill import catalogue, effect, inject, level_check, revert, runner
 from kvmha.drill.cluster_watch import ClusterNames
 from kvmha.drill.context import DrillInputs
 from kvmha.nodes.access import NodeAccess
@@ -111,10 +111,18 @@ class ScriptedHost(FakeHost):
     def wait(self, pid, *, timeout):
         return 0
 
-    def switch_power(self, _facts, node, _here, action):
-        if action != "status":
-            self._note(action, node)
+    def switch_power(self, _facts, _node, _here, action):
+        assert action == "status"
         return self.scene.power
+
+    def switch_devices(self, _facts, _devices, node, action="off"):
+        self._note(action, node)
+        return {}
+
+    def restore_power(self, _facts, _devices, node):
+        if self.scene.power != "on":
+            self._note("on", node)
+        return self.scene.power != "on"
 
     def _answer(self, argv):
         scene = self.scene
@@ -161,7 +169,16 @@ def scripted_nodes(monkeypatch):
     devices = {"n1": [[Namespace(id="fence-n1")]], "n2": []}
     facts = Namespace(member_names=tuple(devices), fencing_of=devices.get)
     monkeypatch.setattr(runner, "ObserverStreams", Streams)
-    fencing = Namespace(gather_facts=lambda _host: facts, switch_power=ScriptedHost.switch_power)
+    # The simulation has the tests of levels.
+    monkeypatch.setattr(level_check, "FENCING_TESTS", ())
+    fencing = Namespace(
+        gather_facts=lambda _host: facts,
+        select_devices=lambda *_: (),
+        switch_power=ScriptedHost.switch_power,
+        switch_devices=ScriptedHost.switch_devices,
+        switch_off=ScriptedHost.switch_devices,
+        restore_power=ScriptedHost.restore_power,
+    )
     for module in (inject, revert, effect):
         monkeypatch.setattr(module, "fence_trials", fencing)
 

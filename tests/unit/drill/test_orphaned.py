@@ -127,11 +127,12 @@ class Power:
     def gather_facts(self, _host):
         return None
 
-    def switch_power(self, _host, _facts, _target, _here, action):
+    def select_devices(self, *_):
         if self.state is None:
             raise UserError("n2: no fence device may be used from n1")
-        self.state = self.state if action == "status" else action
-        return self.state
+
+    def restore_power(self, *_):
+        return self.state == "off"
 
 
 @pytest.mark.parametrize(

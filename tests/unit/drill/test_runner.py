@@ -10,6 +10,7 @@ import pytest
 
 from kvmha.drill import revert, runner
 from kvmha.errors import UserError
+from kvmha.gather.fence_trials import PowerUnknown
 from kvmha.host import CommandError
 from kvmha.outages import drill_store
 from kvmha.outages.drill_records import ABORTED, BROKEN, ERROR, FENCED, LATE, PASSED
@@ -227,7 +228,7 @@ def test_a_target_that_refuses_ends_it_with_the_reason():
 
 def test_a_silent_fence_device_fails_the_revert_only_if_its_node_is_silent_too(mocker):
     mocker.patch.object(revert.fence_trials, "gather_facts")
-    mocker.patch.object(revert.fence_trials, "switch_power", side_effect=CommandError(("fence_ipmilan",), "timed out"))
+    mocker.patch.object(revert.fence_trials, "restore_power", side_effect=PowerUnknown(("fence_ipmilan",), "timed out"))
     access = mocker.Mock()
     assert revert._switch_on(access, "n2") == ()
     access.run.side_effect = CommandError(("ssh",), "no route to host")
