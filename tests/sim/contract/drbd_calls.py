@@ -144,6 +144,13 @@ class Caller:
                 line += f" id={own.thin_id} {own.device} active={own.device_number[1] >= 0} in {own.pool.device}"
             yield line
 
+    def rows(self, node):
+        """List the volumes as handlers/has-work does, with what it reads: tags, type, and the two percentages."""
+        columns = "lv_tags,lv_attr,data_percent,metadata_percent"
+        for row in self.run(node, "lvs", "--noheadings", "--separator", ";", "--options", columns, "pools").out.split():
+            tags, attributes, data, metadata = row.split(";")
+            yield f"{tags};{attributes[0]};{data};{'some' if metadata else ''}"
+
     def pools(self, node):
         """Describe the volume group, and the layout and use of its pools, without metadata and free extents."""
         host = SimpleNamespace(run=lambda *argv, timeout: self.run(node, *argv))

@@ -128,9 +128,11 @@ def test_a_patch_is_taken_or_refused(kind, tmp_path):
 
 
 def test_quorumtool_prints_what_the_real_one_does():
-    played = clusters.three_nodes().run("n1", *corosync_quorumtool.ARGV).out
+    world = clusters.three_nodes()
+    played = world.run("n1", *corosync_quorumtool.ARGV).out
     real = (RECORDED / "corosync-3.1.7/quorumtool").read_text()
     assert corosync_quorumtool.parse(played) == corosync_quorumtool.parse(real)
+    assert world.run("n1", "corosync-quorumtool", "-l").out == real[real.index("\nMembership information") :]
 
 
 @pytest.mark.system

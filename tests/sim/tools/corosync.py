@@ -150,8 +150,9 @@ def quorumtool(process):
         for peer in daemon.peers():
             peer.expected = int(process.argv[2])
         return daemon.count_votes()
-    # The table of members, which -l prints alone, ends the status.
-    if process.argv[1:] not in (("-s",), ("-l",)):
+    if process.argv[1:] == ("-l",):
+        return _format_members(daemon)
+    if process.argv[1:] != ("-s",):
         raise NotPlayed(process.argv)
     flags = {"2Node": daemon.is_pair, "Quorate": daemon.is_quorate, "WaitForAll": daemon.has_wait_for_all}
     flags["Qdevice"] = daemon.voter is not None
@@ -162,13 +163,20 @@ def quorumtool(process):
         f"Expected votes:   {daemon.expected}\nHighest expected: {daemon.expected}\n"
         f"Total votes:      {daemon.votes}\n"
         f"Quorum:           {daemon.quorum} {'' if daemon.is_quorate else 'Activity blocked'}\n"
-        f"Flags:            {' '.join(flag for flag, is_set in flags.items() if is_set)}\n\n    Nodeid      Votes Name"
+        f"Flags:            {' '.join(flag for flag, is_set in flags.items() if is_set)}"
     )
-    for name in daemon.members:
-        print(f"{daemon.ids[name]:>10}          1 {name}{' (local)' if name == own else ''}")
-    if any(peer.voter for peer in daemon.peers()):
-        print(f"{0:>10} {daemon.device_votes:>10}            Qdevice")
+    print(_format_members(daemon), end="")
     return 0 if daemon.is_quorate else 2
+
+
+def _format_members(daemon):
+    """Return the end of the status. -l prints it alone, and succeeds also without quorum (show_nodes)."""
+    lines = ["", "Membership information", "-" * 22, "    Nodeid      Votes Name"]
+    own = daemon.node.name
+    lines += (f"{daemon.ids[name]:>10}          1 {name}{' (local)' if name == own else ''}" for name in daemon.members)
+    if any(peer.voter for peer in daemon.peers()):
+        lines.append(f"{0:>10} {daemon.device_votes:>10}            Qdevice")
+    return "\n".join(lines) + "\n"
 
 
 @program("corosync-cmapctl")
