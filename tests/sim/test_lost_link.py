@@ -10,7 +10,7 @@ from kvmha.tools.pacemaker import crm_mon
 from tests.sim import clusters, faults, held_roles, invariants, pace, pair
 from tests.sim.guests import END, STOP
 from tests.sim.test_held_roles import VDA, VDB, at_step, find_pids, open_device
-from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit, hit_in_migration
+from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit, hit_in_migration, list_migrating
 from tests.sim.tools import drbd_connection
 from tests.sim.tools.pacemaker import Pacemaker
 
@@ -56,6 +56,19 @@ def test_a_lost_link_costs_the_migration_only(seconds):
     world.after(seconds, world.cut_path, "drbd", False)
     expect_places(world, pair.PLACES, 15)
     world.sleep(seconds)
+    assert find_pids(world) == before
+
+
+def test_in_a_drain_it_costs_both_migrations_and_no_guest():
+    world = pair.busy_pair()
+    before = find_pids(world)
+    hit_in_migration(world, "drain n1", faults.REPLICATION, "n2")
+    assert sorted(list_migrating(world)) == ["db1", "web1"]
+    assert world.wait_until(lambda: not list_migrating(world), 15), world.story()
+    expect_places(world, pair.PLACES, 5)
+    world.sleep(25)
+    world.cut_path("drbd", False)
+    world.sleep(60)
     assert find_pids(world) == before
 
 

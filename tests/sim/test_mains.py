@@ -12,7 +12,7 @@ from tests.sim import faults, invariants, mains, pair
 from tests.sim.guests import END, STOP
 from tests.sim.mains import DESCRIPTION, PLACES, SETUP
 from tests.sim.moments import held
-from tests.sim.test_real_time import expect_places, hit
+from tests.sim.test_real_time import expect_places, hit, hit_in_migration
 from tests.sim.tools import quorum_device, sbd
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.pacemaker import Pacemaker
@@ -184,6 +184,14 @@ def test_a_device_alone_ends_the_wait_for_all():
 @EITHER_HOST
 def test_the_watchdog_stands_in_for_a_controller_without_mains(lost, left):
     assert_needs_nobody(mains.with_watchdogs(), lost, left)
+
+
+@EITHER_HOST
+def test_it_does_so_for_the_source_and_for_the_target_of_a_migration(lost, left):
+    world = mains.with_watchdogs()
+    hit_in_migration(world, "migrate web1 n2", faults.MAINS, lost)
+    expect_places(world, dict.fromkeys(PLACES, left), 70)
+    assert world.story(1000).count("boots on") == 1
 
 
 def test_the_device_of_a_host_without_mains_is_started_again_only_when_it_answers():
