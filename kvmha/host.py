@@ -527,6 +527,14 @@ class Host:
             return False
         return True
 
+    def may_exist(self, path: str) -> bool:
+        """Tell whether anything has this path, or that cannot be told: SELinux or a failed disk may hide it."""
+        try:
+            self.kind(path)
+        except OSError as error:
+            return error.errno not in (errno.ENOENT, errno.ENOTDIR)
+        return True
+
     def kind(self, path: str) -> str:
         """Return what a path leads to: ``file``, ``folder``, ``block device`` or ``special file``. Raises OSError."""
         # What stat.S_IFMT and its kin make of the mode (inode(7)); the module stat is C behind a door of Python.

@@ -92,7 +92,7 @@ DEBUG_HELP = "print each program and call of libvirt on standard error"
 FAILED, BAD_INPUT, INTERRUPTED, NO_READER = 1, 2, 130, 128 + SIGPIPE
 
 # What the machine refuses to anybody; any other OSError is a mistake of ours and keeps its traceback.
-REFUSALS = (errno.EACCES, errno.EDQUOT, errno.ENOSPC, errno.EPERM, errno.EROFS)
+REFUSALS = (errno.EACCES, errno.EDQUOT, errno.EIO, errno.ENOSPC, errno.EPERM, errno.EROFS)
 
 # The module that is imported, its name for pip, and its package in Debian.
 LIBRARIES = {

@@ -69,7 +69,7 @@ def list_parted(host: Host, live: Cib) -> dict[str, str]:
     parted = {}
     for replica in drbd.parse_events(host.run(*drbd.events_argv(), timeout=drbd.TIMEOUT).out):
         if replica.resource in held and is_alone(replica) and not replica.is_promoted:
-            known = peer_data_store.read(host, replica.resource).peers
+            known = peer_data_store.try_to_read(host, replica.resource)[0].peers
             is_outdated = any(volume.disk in DISK_OLDER for peer in replica.peers for volume in peer.volumes)
             if [peer.standing for peer in known] == [EQUAL] and not is_outdated:
                 parted[replica.resource] = known[0].name

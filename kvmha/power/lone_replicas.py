@@ -30,7 +30,7 @@ PROMOTION_TIMEOUT_S = 300.0
 def find_left_equal(host: Host) -> set[str]:
     """Return this node's DRBD resources that were equal and unpromoted on all nodes when they were last seen."""
     names = host.list_names(peer_data_store.FOLDER)
-    return {name for name in names if was_left_equal(peer_data_store.read(host, name))}
+    return {name for name in names if was_left_equal(peer_data_store.try_to_read(host, name)[0])}
 
 
 def predict_losses(host: Host, saved: Cib, dead: Sequence[str]) -> dict[str, tuple[DataLoss, ...]]:

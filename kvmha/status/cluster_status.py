@@ -330,7 +330,7 @@ def _local_drbd(host: Host) -> tuple[ProtectionPoint, ...]:
     """Return the state of DRBD on this node, which has more than the promotion scores in the cluster."""
     if not host.exists(drbd.LOADED):
         return ()
-    from kvmha.resources.drbd import local_replica
+    from kvmha.resources.drbd import lasting_file, local_replica
     from kvmha.status import resync_status
 
     try:
@@ -338,6 +338,8 @@ def _local_drbd(host: Host) -> tuple[ProtectionPoint, ...]:
         resync = resync_status.gather_points(host) if any(each.copies < each.wanted for each in local) else ()
     except CommandError as error:
         return (ProtectionPoint(name="drbd here", level=UNKNOWN, said=f"DRBD does not answer: {error}"),)
+    except OSError as error:
+        return (ProtectionPoint(name="drbd here", level=UNKNOWN, said=lasting_file.describe_error(error)),)
     levels = {"well": WELL, "reduced": REDUCED, "failed": BAD}
     reduced = [redundancy for redundancy in local if redundancy.level != "well"]
     if local and not reduced:

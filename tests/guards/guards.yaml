@@ -728,6 +728,22 @@ record-outlasts-full-var:
   tests:
     - unit/resources/drbd/test_bookkeeping.py::test_a_read_only_var_hides_no_newer_peer
 
+unreadable-record:
+  harm: a record that may not be read counts as empty, and a resync overwrites data that were written alone
+  file: resources/drbd/lasting_file.py
+  text: 'except (FileNotFoundError, NotADirectoryError):'
+  instead: 'except OSError:'
+  tests:
+    - unit/resources/drbd/test_unreadable_files.py::test_no_resync_overwrites_whole_data
+
+unreadable-record-overwritten:
+  harm: the record of who has written alone is replaced by one that knows nothing
+  file: resources/drbd/replica_state.py
+  text: 'if why_unread and is_anyone_away:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/drbd/test_unreadable_files.py
+
 resync-keeps-own-writes:
   harm: DRBD overwrites a replica that was written alone
   file: resources/drbd/before_resync.py

@@ -145,7 +145,10 @@ class DRBD(Agent):
         if lasting_file.exists(self.host, f"{SPLIT_BRAIN_MARKS}/{resource}"):
             from kvmha.resources.drbd import split_brain_mark
 
-            state = state.replace(split=split_brain_mark.clear_met_peers(self, state.replica))
+            try:
+                state = state.replace(split=split_brain_mark.clear_met_peers(self, state.replica))
+            except OSError as error:
+                state = state.replace(trouble=state.trouble or lasting_file.describe_error(error))
         if replica_state.has_new_notice(state):
             from kvmha.resources.drbd import peer_notice
 
@@ -172,15 +175,15 @@ class DRBD(Agent):
         from kvmha.resources.drbd import before_resync
         from kvmha.tools.drbd import commands
 
-        if before_resync.peers_to_keep_apart(self, resource):
-            return state
         try:
+            if before_resync.peers_to_keep_apart(self, resource):
+                return state
             for name in state.mismatched:
                 argv = commands.connect_argv(name, configuration=self.param("drbdconf"))
                 self.host.run(*argv, timeout=self.time_left() / 4 + 0.1)
                 self.report.log(f"{name}: connecting again, as only one side allowed two primaries")
             return replica_state.gather_state(self, resource) or state
-        except CommandError as error:
+        except (CommandError, OSError) as error:
             return state.replace(trouble=state.trouble or f"cannot connect again: {error}")
 
     def _is_in_use(self, seen: replica.Replica) -> bool:
@@ -235,7 +238,7 @@ class DRBD(Agent):
             return codes.FAILED_PROMOTED if shows_role else codes.ERR_GENERIC
         reasons = [state.trouble] if state.trouble else []
         is_refused = score.value is None and not state.replica.is_promoted and not state.replica.is_client
-        if is_refused:
+        if is_refused and not state.why_unknown:
             reasons.append(f"must not be promoted: {score.reason}")
         if state.replica.is_promoted and not self.host.exists(replica.dual_primary_mark(resource)):
             promoted_peers = (peer.name for peer in state.replica.peers if peer.role == replica.PRIMARY)

@@ -21,7 +21,7 @@ from kvmha.ocf import state_file
 from kvmha.ocf.report import Report
 from kvmha.policy import peer_data, split_brain
 from kvmha.policy.replica import INCONSISTENT
-from kvmha.resources.drbd import handler_call, peer_data_store, replica_state, split_brain_mark
+from kvmha.resources.drbd import handler_call, lasting_file, peer_data_store, replica_state, split_brain_mark
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, generation
 
@@ -45,7 +45,10 @@ ALERT_LIMIT = 10.0
 
 
 def peers_to_keep_apart(agent: Agent, resource: str) -> dict[str, str]:
-    """Return the peers to which this replica must not be connected automatically, with the reasons."""
+    """Return the peers to which this replica must not be connected automatically, with the reasons.
+
+    Raises OSError.
+    """
     if not agent.values.get("stale_data_guard", True):
         return {}
     host, conf = agent.host, str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
@@ -85,7 +88,7 @@ def correct_account(agent: Agent, resource: str) -> None:
 
 
 def _divergence(host: Host, resource: str, peer: str, configuration: str, *, is_target: bool) -> str:
-    """Return why neither this replica nor the peer's may be overwritten automatically, or nothing."""
+    """Return why neither this replica nor the peer's may be overwritten automatically, or nothing. Raises OSError."""
     reason = split_brain.why_not_resync(peer_data_store.read(host, resource), peer, is_target=is_target)
     if not reason or peer in split_brain_mark.split_peers_of_drbd(host, resource):
         return ""
@@ -130,7 +133,13 @@ def run(arguments: list[str], environ: Mapping[str, str], host: Host) -> int:
         return REFUSED
     is_target = arguments[:1] == [TARGET]
     conf = environ.get("DRBD_CONF") or commands.DEFAULT_CONFIGURATION
-    reason = _divergence(host, resource, peer, conf, is_target=is_target)
+    try:
+        reason = _divergence(host, resource, peer, conf, is_target=is_target)
+    except OSError as error:
+        if _has_nothing_to_lose(host, resource, is_target=is_target):
+            return 0
+        report.log(f"{resource}: no resync with {peer}: {lasting_file.describe_error(error)}", warning=True)
+        return REFUSED
     if not reason or _has_nothing_to_lose(host, resource, is_target=is_target):
         return 0
     keep_apart(host, resource, peer, reason, report)

@@ -42,7 +42,7 @@ def main() -> NoReturn:
     host = Host()
     report = Report(agent="drbd-before-stop", instance="pacemaker")
     # systemd also runs this after a crash of Pacemaker, and then sets no MAINPID.
-    if os.environ.get("MAINPID") and host.exists(drbd.LOADED):
+    if os.environ.get("MAINPID") and host.may_exist(drbd.LOADED):
         try:
             wait_for_peers(host, report)
         except (CommandError, OSError) as error:

@@ -40,8 +40,8 @@ POLL = 0.5
 
 
 def is_marked(host: Host, resource: str) -> bool:
-    """Tell whether this node allows two primaries."""
-    return host.exists(dual_primary_mark(resource))
+    """Tell whether this node allows two primaries, or may do so."""
+    return host.may_exist(dual_primary_mark(resource))
 
 
 def migration_side(host: Host, resource: str) -> str:

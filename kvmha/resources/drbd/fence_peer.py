@@ -145,7 +145,8 @@ def _is_harmless_client(call: HandlerCall, replica: Replica, peer: str) -> bool:
     """
     if dual_primary.is_marked(call.host, replica.resource):
         return False
-    return peer_fencing.is_harmless_client(replica, peer, peer_data_store.read(call.host, replica.resource))
+    account, why_unread = peer_data_store.try_to_read(call.host, replica.resource)
+    return not why_unread and peer_fencing.is_harmless_client(replica, peer, account)
 
 
 def release(call: HandlerCall, resource: str, peer: str) -> int:

@@ -96,7 +96,7 @@ class Case:
         self._peer = peer
         self._side = dual_primary.migration_side(call.host, self.resource)
         self.is_held = self.holder is not None and self.holder.is_held
-        self._account = peer_data_store.read(call.host, self.resource)
+        self._account, self._why_unread = peer_data_store.try_to_read(call.host, self.resource)
         self._held_roles: dict[str, str] = {}
         self.node = self._gather_peer(status, constraints) if status else None
         self.step = self._decide(is_quorate=status is not None and status.is_quorate)
@@ -120,7 +120,7 @@ class Case:
         if self.replica is None or not self.replica.is_promoted:
             return self.holder is None or not self.holder.role
         # Beside this one only a migration can have done so.
-        was_promoted = any(peer.role == PRIMARY for peer in self._account.peers)
+        was_promoted = bool(self._why_unread) or any(peer.role == PRIMARY for peer in self._account.peers)
         return self.is_held and (was_promoted or dual_primary.is_marked(self.call.host, self.resource))
 
     def _decide(self, *, is_quorate: bool) -> peer_fencing.PeerFencingStep:
@@ -136,7 +136,7 @@ class Case:
             replica,
             self.node,
             is_quorate=is_quorate,
-            why_stale=promotion.why_stale(replica, self._account) if replica else None,
+            why_stale=self._why_unread or (promotion.why_stale(replica, self._account) if replica else None),
             excluded=is_excluded,
             may_shoot=may_shoot,
             was_promoted=self.request.is_promoted,

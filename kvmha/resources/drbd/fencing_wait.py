@@ -38,7 +38,7 @@ def is_recent(agent: Agent) -> bool:
     The counters in /sys do not tell: DRBD holds a new request before it counts it (inc_ap_bio).
     """
     host = agent.host
-    if not host.exists(drbd.LOADED):
+    if not host.may_exist(drbd.LOADED):
         return False
     with contextlib.suppress(CommandError):
         replicas = drbd.replicas(host, timeout=max(min(drbd.TIMEOUT, agent.time_left() / 3), 0.1))

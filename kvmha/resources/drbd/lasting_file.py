@@ -1,7 +1,8 @@
 """The records and marks of a replica in /var, which may be full or read-only.
 
 Invariant: what was written last is what is read. If /var takes no new file, the text goes to a spare in /run, and over
-the old file in place, where it outlasts a reboot. The monitor saves the spare when there is room again.
+the old file in place, where it outlasts a reboot. The monitor saves the spare when there is room again. A file that
+cannot be read is never taken for an empty one.
 """
 
 from __future__ import annotations
@@ -15,18 +16,28 @@ SPARES = "/run/kvmha/drbd-spare"
 
 
 def exists(host: Host, path: str) -> bool:
-    """Tell whether there is such a file."""
-    return host.exists(SPARES + path) or host.exists(path)
+    """Tell whether there is such a file, or may be."""
+    return host.may_exist(SPARES + path) or host.may_exist(path)
 
 
 def read(host: Host, path: str) -> str:
-    """Return a file's text; empty if it cannot be read."""
+    """Return a file's text; empty if there is none. Raises OSError."""
     for candidate in (SPARES + path, path):
         try:
             return host.read(candidate)
-        except OSError:
+        except (FileNotFoundError, NotADirectoryError):
             continue
+        except OSError as error:
+            # Only the error of opening names the file.
+            error.filename = candidate
+            raise
     return ""
+
+
+def describe_error(error: OSError) -> str:
+    """Return the reason for people why a record is not known."""
+    hint = " (with SELinux, see kvmha host check)" if isinstance(error, PermissionError) else ""
+    return f"cannot read {error.filename}: {error.strerror}{hint}"
 
 
 def write(host: Host, path: str, text: str) -> None:

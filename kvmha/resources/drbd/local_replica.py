@@ -78,7 +78,7 @@ class LocalReplica:
 
 def local_replicas(host: Host) -> tuple[Replica, ...]:
     """Return all resources of this node, without loading DRBD to ask it. Raises CommandError."""
-    return drbd.replicas(host, timeout=QUERY_TIMEOUT_S) if host.exists(drbd.LOADED) else ()
+    return drbd.replicas(host, timeout=QUERY_TIMEOUT_S) if host.may_exist(drbd.LOADED) else ()
 
 
 def gather_redundancies(host: Host) -> tuple[Redundancy, ...]:

@@ -31,8 +31,16 @@ def path(resource: str) -> str:
 
 
 def read(host: Host, resource: str) -> PeerDataAccount:
-    """Return what is known; nothing if the file does not exist or cannot be read."""
+    """Return what is known; nothing if there is no file. Raises OSError."""
     return parse(lasting_file.read(host, path(resource)))
+
+
+def try_to_read(host: Host, resource: str) -> tuple[PeerDataAccount, str]:
+    """Return what is known, for an action that has to go on in any case; or nothing, and why it cannot be read."""
+    try:
+        return read(host, resource), ""
+    except OSError as error:
+        return PeerDataAccount(), lasting_file.describe_error(error)
 
 
 def parse(text: str) -> PeerDataAccount:

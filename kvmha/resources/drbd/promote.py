@@ -98,9 +98,10 @@ def promotion_error(agent: Agent, state: ReplicaState, beside: str = "") -> str 
         return f"{others[0]} is promoted as well"
     if not agent.values.get("stale_data_guard", True):
         return None
-    return promotion.why_not_promote(
-        state.replica, state.known, state.nodes, has_quorum=state.words.get("quorum") == "yes"
-    )
+    has_quorum = state.words.get("quorum") == "yes"
+    if state.why_unknown and not has_quorum:
+        return state.why_unknown
+    return promotion.why_not_promote(state.replica, state.known, state.nodes, has_quorum=has_quorum)
 
 
 def _promoted_peers(replica: Replica) -> list[str]:

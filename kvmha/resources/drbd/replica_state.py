@@ -9,7 +9,7 @@ from kvmha.policy import peer_data
 from kvmha.policy.peer_data import NodeView, PeerDataAccount
 from kvmha.policy.replica import STANDALONE, UP_TO_DATE, Peer, Replica
 from kvmha.record import Record
-from kvmha.resources.drbd import peer_data_store
+from kvmha.resources.drbd import lasting_file, peer_data_store
 from kvmha.tools import drbd
 
 TYPE_CHECKING = False
@@ -54,6 +54,8 @@ class ReplicaState(Record):
     """The cluster's view of the nodes; None if it was not asked or did not answer."""
     trouble: str = ""
     """Why the knowledge about the peers' data could not be updated."""
+    why_unknown: str = ""
+    """Why what is recorded of a peer that is away cannot be read."""
     split: tuple[str, ...] = ()
     """Peers with which there is a split brain."""
     mismatched: tuple[str, ...] = ()
@@ -91,6 +93,7 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
     if unnamed is None:
         return None
     stored_values = state_file.read(host, STATE_FILE, resource)
+    why_no_state = "" if stored_values else _find_state_error(host, resource)
     if "life" not in stored_values or not (stored_values.get("peers") or stored_values.get("peer")):
         stored_values = gather_words(agent, resource, stored_values)
     if agent.env.is_plain_clone:
@@ -99,7 +102,7 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
             update_words(agent, resource, settings)
     named = with_peer_names(unnamed, stored_values)
     replica, mismatched = _without_mismatches(agent, named)
-    previous = peer_data_store.read(host, resource)
+    previous, why_unread = peer_data_store.try_to_read(host, resource)
     nodes = None
     is_anyone_away = not all(peer.agrees or peer.is_client for peer in replica.peers)
     if (asks_cluster and is_anyone_away) or peer_data.needs_cluster_view(previous, replica):
@@ -121,11 +124,31 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
     account = peer_data.update_knowledge(
         previous, replica, life=life, now=host.wall_clock(), nodes=nodes, went_on=went_on
     )
-    if account != previous and not trouble:
+    if why_unread and is_anyone_away:
+        # The file may say who has written alone, so it stays. It misses this time, as it does one without power.
+        update_words(agent, resource, {"life": make_life(agent)})
+    elif account != previous and not trouble:
         trouble = _write_account(agent, resource, account)
     return ReplicaState(
-        replica=named, known=account, words=stored_values, nodes=nodes, trouble=trouble, mismatched=mismatched
+        replica=named,
+        known=account,
+        words=stored_values,
+        nodes=nodes,
+        trouble=why_unread or trouble or why_no_state,
+        why_unknown=why_unread if is_anyone_away else "",
+        mismatched=mismatched,
     )
+
+
+def _find_state_error(host: Host, resource: str) -> str:
+    """Return why the state file cannot be read, if it is there. Without it each action begins a new life."""
+    try:
+        host.read(state_file.path(STATE_FILE, resource))
+    except (FileNotFoundError, NotADirectoryError):
+        return ""
+    except OSError as error:
+        return lasting_file.describe_error(error)
+    return ""
 
 
 def _without_mismatches(agent: Agent, replica: Replica) -> tuple[Replica, tuple[str, ...]]:

@@ -42,7 +42,7 @@ KEPT_APART = "kept-apart:"
 
 
 def split_peers(host: Host, resource: str) -> tuple[str, ...]:
-    """Return the peers with which there is a split brain."""
+    """Return the peers with which there is a split brain. Raises OSError."""
     return tuple(dict.fromkeys(map(_peer_name, _read_mark(host, resource))))
 
 
@@ -80,7 +80,7 @@ def _peer_name(word: str) -> str:
 
 
 def clear_met_peers(agent: Agent, replica: Replica) -> tuple[str, ...]:
-    """Remove connected peers from the mark, and return the others; a failure is only logged."""
+    """Remove connected peers from the mark, and return the others. Raises OSError if it cannot be read."""
     before = split_peers(agent.host, replica.resource)
     left = unmet_peers(agent.host, replica)
     if left != before or not left:
@@ -103,7 +103,7 @@ def _write_mark(host: Host, resource: str, names: tuple[str, ...]) -> None:
 
 def make_alert(host: Host, resource: str, node: str, peer: str, *, reason: str = "") -> Alert:
     """Return the alert about a split brain; ``reason`` is given if DRBD itself has not found it."""
-    role = peer_data_store.read(host, resource).role
+    role = peer_data_store.try_to_read(host, resource)[0].role
     problem = f"{node} and {peer} were both written since they parted"
     if reason:
         problem = f"{node} and {peer} are kept apart ({reason})"

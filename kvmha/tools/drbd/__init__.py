@@ -137,7 +137,7 @@ def replica(host: Host, resource: str, *, timeout: float = TIMEOUT, statistics: 
 
     Raises CommandError where that cannot be told.
     """
-    if not host.exists(LOADED):
+    if not host.may_exist(LOADED):
         return None
     argv = events_argv(resource, statistics=statistics)
     done = host.run(*argv, timeout=timeout, ok=None)

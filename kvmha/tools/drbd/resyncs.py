@@ -31,7 +31,7 @@ class Resync(Record):
 
 def query(host: Host) -> list[Resync]:
     """Return those that run or wait. Raises CommandError."""
-    if not host.exists(drbd.LOADED):
+    if not host.may_exist(drbd.LOADED):
         return []
     replicas = drbd.parse_events(host.run(*drbd.events_argv(statistics=True), timeout=drbd.TIMEOUT).out)
     return [
