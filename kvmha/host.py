@@ -563,6 +563,10 @@ class Host:
         status = posix.stat(path)
         return status.st_mode & 0o7777, status.st_uid
 
+    def selinux_type(self, path: str) -> str:
+        """Return the type in a file's label of SELinux. Raises OSError."""
+        return posix.getxattr(path, "security.selinux").rstrip(b"\0").decode().split(":")[2]
+
     def set_owner(self, path: str, user: int, group: int) -> None:
         """Give a file to a user and a group. Raises OSError."""
         posix.chown(path, user, group)

@@ -22,8 +22,10 @@ OTHER_HANDLERS = ("after-fencing", "has-work", "power-on")
 FILES = (
     "/etc/kvmha/alert.d",
     "/etc/libvirt/hooks/qemu.d/kvmha",
+    "/usr/lib/firewalld/services/kvmha.xml",
     "/usr/lib/systemd/system/pacemaker.service.d",
     "/usr/lib/systemd/system/pacemaker_remote.service.d",
+    "/usr/share/kvmha/selinux",
 )
 """Beside the agents and their man pages, which each distribution installs in its own way."""
 

@@ -22,7 +22,7 @@ CHECKOUT = Path(__file__).resolve().parent.parent
 SYSTEM_FILES = {
     "backup_job", "backup_proof", "backup_run", "dnf_and_zypper", "drbd_check_remedies", "drill_rules", "drill_space",
     "floating_ip_drills", "import_boots", "import_conversion", "import_sources", "link_frames", "lost_storage",
-    "movability", "nsupdate_hook", "page_programs", "shipped_logs", "sites_and_rooms", "stalled_ceph",
+    "movability", "nsupdate_hook", "other_systems", "page_programs", "shipped_logs", "sites_and_rooms", "stalled_ceph",
     "status_generated", "xstate",
 }  # fmt: skip
 """The files of tests/contract that need root, daemons or a lab's image. So does the fixture of backups, workplace."""

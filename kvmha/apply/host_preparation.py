@@ -7,8 +7,8 @@ import io
 import os
 import tarfile
 
-from kvmha import running_command
-from kvmha.apply import certificates, host_requirements, host_survey, new_thin_pools
+from kvmha import package_names, running_command
+from kvmha.apply import certificates, host_ports, host_requirements, host_survey, new_thin_pools
 from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.corosync_nodes import find_nodes
 from kvmha.apply.host_survey import BARE, FOREIGN, MEMBER
@@ -93,7 +93,7 @@ class HostPreparation:
     def __init__(self, host: Host, description: ClusterDescription, options: ApplyOptions) -> None:
         self.shell, self.description, self.options = RootShell(host, description), description, options
         programs = {name for node in self.shell.names for name in host_requirements.list_programs(description, node)}
-        self.surveys = host_survey.survey_hosts(self.shell, {*programs, "pcs"})
+        self.surveys = host_survey.survey_hosts(self.shell, {*programs, "pcs", *package_names.PROGRAMS})
         self._files = render.render(description, "cib")
         self._new_pools: list[NewPool] = []
 
@@ -123,6 +123,7 @@ class HostPreparation:
     def check(self, wanted: CertificateOptions) -> certificates.CertificatePlan:
         """Refuse hosts that lack something, and return which of them get a certificate."""
         refuse([*host_requirements.find_errors(self.shell, self.description, self.surveys), *self._check_thin_pools()])
+        refuse(host_ports.check_ports(self.shell, self.description, self.surveys, self.options.warn))
         for warning in host_requirements.find_login_warnings(self.shell):
             self.options.warn(warning)
         return certificates.plan_certificates(

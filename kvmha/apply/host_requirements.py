@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 
+from kvmha import package_names
 from kvmha.apply import new_thin_pools
 from kvmha.apply.apply_steps import ApplyError
 from kvmha.apply.host_survey import BARE
@@ -33,7 +34,7 @@ def list_programs(description: ClusterDescription, node: str) -> dict[str, str]:
     """Return the programs that a node needs, each with Debian's package."""
     programs = {"kvmha": "kvmha", "corosync": "corosync", "pacemakerd": "pacemaker", "virsh": "libvirt-daemon-system"}
     for device in (device for other in description.nodes if other.name != node for device in other.fencing):
-        programs[device.agent] = f"fence-agents, or on Debian 13 {device.agent.replace('_', '-agents-', 1)}"
+        programs[device.agent] = device.agent.replace("_", "-agents-", 1)
     if description.hosts.firewall:
         programs["nft"] = "nftables"
     if description.hosts.time_servers:
@@ -50,7 +51,7 @@ def list_programs(description: ClusterDescription, node: str) -> dict[str, str]:
         programs["drbdadm"] = "drbd-utils"
         if guests_hold_disks(description):
             # An earlier release lacks it, and its agent would start a guest without its disks.
-            programs[hook.PATH] = "kvmha of this release; after pip: kvmha install-agents"
+            programs[hook.PATH] = "kvmha-agents"
     if any(_has_replicas(pool, node) for pool in description.pools):
         programs.update(lvs="lvm2", thin_check="thin-provisioning-tools")
     if any(pool.rbd for pool in description.pools):
@@ -77,7 +78,7 @@ def find_errors(shell: RootShell, description: ClusterDescription, surveys: Mapp
     def check(name: str) -> list[str]:
         survey = surveys[name]
         errors = [*survey_errors(description, nodes[name], survey), *_storage_errors(shell, description, survey)]
-        return [f"{name}: {error}" for error in errors]
+        return [f"{name}: " + error for error in errors]
 
     return [error for errors in shell.on_each(nodes, check).values() for error in errors]
 
@@ -91,15 +92,27 @@ def survey_errors(description: ClusterDescription, node: Node, survey: HostSurve
             yield f"does not have the address {address} (set it up there, or correct cluster.yaml)"
     for program, package in list_programs(description, node.name).items():
         if program not in survey.programs:
-            yield with_remedy(f"{program} is not installed", advise(f"apt install {package}"))
+            yield with_remedy(f"{program} is not installed", _advise_program(survey, program, package))
     described, version = description.replication.version, survey.drbd_version
     if not version and _has_drbd(description, node.name):
-        yield "the kernel has no module drbd (install a kernel with it, such as linux-image-amd64)"
+        remedy = package_names.advise_install(survey.programs.__contains__, "linux-image-amd64")
+        yield with_remedy("the kernel has no module drbd", remedy)
     # node.sh refuses another version on every node.
     if version and description.uses_drbd and not version.startswith(f"{described}."):
         right = "8.4" if version.startswith("8.") else "9"
         remedy = f'write replication: {{version: "{right}"}}, or install the other module'
         yield f"the kernel has DRBD {version}, and cluster.yaml has replication.version {described} ({remedy})"
+
+
+def _advise_program(survey: HostSurvey, program: str, package: str) -> str:
+    has_program = survey.programs.__contains__
+    remedy = package_names.advise_install(has_program, package)
+    if program == hook.PATH:
+        return remedy + " of this release; after pip: " + advise("kvmha install-agents")
+    if program.startswith("fence_") and package_names.find_manager(has_program) != package_names.DNF:
+        # Debian 12 and SLES 15 before SP6 have all agents in one package.
+        return package_names.advise_install(has_program, "fence-agents") + f", or on newer systems {package}"
+    return remedy
 
 
 def _storage_errors(shell: RootShell, description: ClusterDescription, survey: HostSurvey) -> Iterator[str]:

@@ -38,7 +38,8 @@ dpkg-query --show --showformat='${{Conffiles}}' corosync | tell conffiles
 sha256sum </etc/corosync/authkey | tell key
 head -c 100000 {CIB_COPY} | tell cib
 cat {JOIN_MARK} | tell mark
-for unit in corosync corosync-qdevice pacemaker pcsd sbd; do
+head -c 1 /etc/kvmha/kvmha.nft | tell firewall
+for unit in corosync corosync-qdevice firewalld pacemaker pcsd sbd; do
     systemctl --quiet is-active $unit && echo $unit
 done | tell active
 for program; do command -v "$program" >/dev/null && echo "$program"; done | tell programs
@@ -73,6 +74,8 @@ class HostSurvey(Record):
     authority: str = ""
     certificate: str = ""
     """That of libvirt; empty too if a key is missing."""
+    has_own_firewall: bool = False
+    """kvmha has given it its table for nftables."""
 
     @property
     def ring(self) -> corosync_conf.Section:
@@ -128,6 +131,7 @@ def parse_survey(node: str, output: str) -> HostSurvey:
         active=frozenset(text["active"].split()), programs=frozenset(text["programs"].split()),
         addresses=frozenset(normalize_address(words[3].partition("/")[0]) for words in addresses if len(words) > 3),
         drbd_version=text["drbd"].strip(), authority=text["authority"], certificate=text["certificate"],
+        has_own_firewall=bool(text["firewall"]),
     )  # fmt: skip
 
 

@@ -46,6 +46,7 @@ done
 """
 
 # The contents come by standard input, and printf is a shell builtin, so no key shows in the list of processes.
+# From 3.1.10 on, systemd makes /var/lib/corosync at corosync's first start, but corosync -t needs it before.
 WRITE_FILES = """\
 set -e
 umask 077
@@ -60,7 +61,7 @@ read -r conf
 read -r key
 read -r other
 install --directory --mode=755 /etc/corosync
-mkdir -p /var/log/corosync
+mkdir -p /var/lib/corosync /var/log/corosync
 install --directory --mode=750 --owner=hacluster --group=haclient /etc/pacemaker
 put "$other" /etc/pacemaker/authkey hacluster:haclient 640
 put "$key" /etc/corosync/authkey root:root 400

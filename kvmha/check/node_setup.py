@@ -5,6 +5,7 @@ from __future__ import annotations
 from kvmha.check.remedies import SETUP
 from kvmha.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
 from kvmha.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.package_names import APT, REINSTALL
 from kvmha.remedy import advise, advise_step
 
 TYPE_CHECKING = False
@@ -86,6 +87,7 @@ def _check_shutdown_order(facts: Facts) -> Iterator[RuleResult]:
         if unknown:
             yield unknown
         pacemaker = node.unit("pacemaker.service") if node else None
+        manager = node.package_manager if node else APT
         for name in LIBVIRT_UNITS if node and pacemaker and pacemaker.is_installed else ():
             unit = node.unit(name) if node else None
             if unit and unit.is_installed and pacemaker and name not in pacemaker.after:
@@ -95,7 +97,7 @@ def _check_shutdown_order(facts: Facts) -> Iterator[RuleResult]:
                     chain=f"pacemaker.service is not After={name}",
                     by_hand=(
                         advise_step(
-                            "apt install --reinstall kvmha-agents",
+                            f"{REINSTALL.get(manager, REINSTALL[APT])} kvmha-agents",
                             "brings the drop-in for pacemaker.service that sets the order",
                             node=node.node if node else "",
                         ),

@@ -19,7 +19,7 @@ import kvmha
 from kvmha import running_command
 from kvmha.errors import UserError, describe_error
 from kvmha.host import SIGPIPE, CommandError, CommandMissing, Host
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -86,6 +86,9 @@ COMPLETE = "--complete"
 ASK = "--ask"
 """What stands before the words of somebody who may only watch."""
 
+TRY_PORTS = "--try-ports"
+"""What kvmha cluster setup calls kvmha with on each host, before the ports to try."""
+
 DEBUG = "--debug"
 DEBUG_HELP = "print each program and call of libvirt on standard error"
 
@@ -133,6 +136,10 @@ def _run(argv: list[str], host: Host) -> int:
             from kvmha.cli import watcher
 
             return watcher.answer(argv[1:], lambda words: _run(words, host))
+        if argv[:-1] == [TRY_PORTS]:
+            from kvmha.cli import port_trial
+
+            return port_trial.print_answer(argv[-1])
         args = make_parser(argv).parse_args(argv)
         running_command.words.set(("kvmha", *argv))
         if "debug" in args or running_command.CALLER_TRACES in os.environ:
@@ -148,10 +155,11 @@ def _run(argv: list[str], host: Host) -> int:
         library = LIBRARIES.get((error.name or "").partition(".")[0])
         if library is None:
             raise
+        from kvmha.package_names import advise_install
+
         pip, debian = library
-        message = with_remedy(
-            f"{error.name}: Python module not installed", advise(f"apt install {debian}") + f", or pip install {pip}"
-        )
+        remedy = advise_install(host.which, debian)
+        message = with_remedy(f"{error.name}: Python module not installed", remedy + f", or pip install {pip}")
         return _print_error(message, BAD_INPUT)
     except OSError as error:
         if error.errno not in REFUSALS:

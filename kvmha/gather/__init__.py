@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 
+from kvmha import package_names
 from kvmha.facts.records import KEPT
 from kvmha.gather.backup_programs import find_missing_programs
 from kvmha.gather.missing_files import JUDGE_LIMIT, LIBVIRT_FOLDER, URI, add_missing_files
@@ -102,6 +103,7 @@ def gather_node(
         sbd_header=try_query(why_unknown, "sbd_header", lambda: _read_sbd_header(host, settings or {})),
         drbd=drbd,
         drbd_max_peers=try_query(why_unknown, "drbd_max_peers", lambda: _query_max_peers(host, drbd or "")) or {},
+        package_manager=name_other_manager(host),
         has_libvirt_hook=hook.is_installed(host),
         has_kvm=host.exists(accelerator.DEVICE),
         guest_processor=try_query(why_unknown, "guest_processor", lambda: _query_processor(host, definitions)),
@@ -131,6 +133,12 @@ def gather_agent_defaults(host: Host, agents: Iterable[str]) -> dict[str, dict[s
         if defaults is not None:
             defaults_by_agent[agent] = defaults
     return defaults_by_agent
+
+
+def name_other_manager(host: Host) -> str:
+    """Return this node's package manager as its facts have it: nothing for apt."""
+    manager = package_names.find_manager(host.which)
+    return "" if manager == package_names.APT else manager
 
 
 def try_query(why_unknown: dict[str, str], field: str, query: Callable[..., Any]) -> Any:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import functools
 import importlib.util
 
 from kvmha.host import CommandMissing
+from kvmha.package_names import advise_install
 from kvmha.tools import restic
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_nbd
@@ -13,17 +15,18 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
-PROGRAMS = {restic.PROGRAM: "restic", qemu_nbd.PROGRAM: "qemu-utils or qemu-img"}
-"""With their packages."""
+PROGRAMS = {restic.PROGRAM: "restic", qemu_nbd.PROGRAM: "qemu-utils"}
+"""With their packages in Debian."""
 
 
 def find_missing_programs(host: Host) -> tuple[str, ...]:
     """Return each with what installs it."""
-    missing = [f"{program} (install {package})" for program, package in PROGRAMS.items() if not host.which(program)]
+    install = functools.partial(advise_install, host.which)
+    missing = [f"{program} ({install(package)})" for program, package in PROGRAMS.items() if not host.which(program)]
     if importlib.util.find_spec("pyfuse3") is None:
-        missing.append("pyfuse3 (install python3-pyfuse3, or run pip install 'kvmha[backup]')")
+        missing.append(f"pyfuse3 ({install('python3-pyfuse3')}, or pip install 'kvmha[backup]')")
     try:
         nbd_export.import_binding()
     except CommandMissing:
-        missing.append("libnbd (install python3-libnbd, and run kvmha with the system's version of Python)")
+        missing.append(f"libnbd ({install('python3-libnbd')}, and run kvmha with the system's version of Python)")
     return tuple(missing)

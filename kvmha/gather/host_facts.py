@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.gather import query_kept_definitions, read_drbd_conf, try_query
+from kvmha.gather import name_other_manager, query_kept_definitions, read_drbd_conf, try_query
 from kvmha.gather.cluster import params_by_definition
+from kvmha.gather.host_labels import gather_mislabelled
 from kvmha.gather.host_memory import gather_guest_memory, gather_huge_pages
 from kvmha.gather.host_network import gather_bonds, gather_guest_bridges, gather_paths
 from kvmha.gather.host_storage import gather_guest_disks, mark_refused_disks, read_definitions
@@ -66,6 +67,7 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
         node=node,
         uname=host.name(),
         drbd=drbd,
+        package_manager=name_other_manager(host),
         host=HostFacts(
             disks=disks and mark_refused_disks(host, disks),
             running=None if "running" in why_unknown else tuple(sorted(pids)),
@@ -93,6 +95,7 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
                 "unattended_upgrades", lambda: unattended_upgrades.find_active(host, timeout=PROCESSES_LIMIT)
             ),
             has_cockpit_machines=query("has_cockpit_machines", lambda: host.exists(COCKPIT_MACHINES)),
+            mislabelled=query("mislabelled", lambda: gather_mislabelled(host)),
             replica_disks=None if drbd is None else query("replica_disks", lambda: gather_replica_disks(host, drbd)),
             why_unknown=why_unknown,
         ),

@@ -15,8 +15,8 @@ from kvmha.guests import clone_copy, first_boot
 from kvmha.guests.clone_origin import Origin, query_stamp
 from kvmha.guests.update_definition import set_sizes
 from kvmha.host import CommandError, CommandMissing
+from kvmha.package_names import advise_install
 from kvmha.record import Record
-from kvmha.remedy import advise
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -82,7 +82,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
             "--keep-identity: cannot be used with user-data or network-config, as cloud-init then renews the identity"
         )
     if seed and host.which(xorriso.PROGRAM) is None:
-        raise UserError(f"not installed: {xorriso.PROGRAM}", advise("apt install xorriso"))
+        raise UserError(f"not installed: {xorriso.PROGRAM}", advise_install(host.which, "xorriso"))
     arguments = (f"origin={order.origin}", *order.arguments)
     with (
         claim_guests(host, options, order.name, details=f"of {order.origin}") as (operation, store),

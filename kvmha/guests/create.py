@@ -23,6 +23,7 @@ from kvmha.images import catalog
 from kvmha.operations import unfinished
 from kvmha.operations.frame import SAME_COMMAND
 from kvmha.operations.progress import Progress
+from kvmha.package_names import advise_install
 from kvmha.pools import held_disks
 from kvmha.remedy import advise, with_remedy
 from kvmha.storage.copier import DiskImage, copy_disk
@@ -280,8 +281,8 @@ def _refuse_missing_programs(host: Host, new: NewGuest) -> None:
     needed = [program for program in PACKAGES if is_needed.get(program, True)]
     missing = [program for program in needed if host.which(program) is None]
     if missing:
-        packages = " ".join(PACKAGES[program] for program in missing)
-        raise UserError(f"not installed: {', '.join(missing)}", advise(f"apt install {packages}"))
+        packages = (PACKAGES[program] for program in missing)
+        raise UserError(f"not installed: {', '.join(missing)}", advise_install(host.which, *packages))
 
 
 def _refuse_unusable_node(host: Host, new: NewGuest) -> None:

@@ -19,6 +19,7 @@ from kvmha.imports import node_fit, source_disks, sources, trial_boot
 from kvmha.imports.imported_disks import ImportedGuest
 from kvmha.imports.processor_fit import fit_processor
 from kvmha.operations.frame import operate
+from kvmha.package_names import advise_install
 from kvmha.policy import boot_choice, vmware_devices
 from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, CardOrder, Choice
@@ -72,7 +73,7 @@ class ImportOutcome(Record):
 def import_guest(host: Host, order: ImportOrder, options: ChangeOptions) -> ImportOutcome:
     """Import a guest, or continue with that. Raises UserError, CommandError."""
     if host.which(qemu_img.PROGRAM) is None:
-        raise UserError(f"not installed: {qemu_img.PROGRAM}", advise("apt install qemu-utils"))
+        raise UserError(f"not installed: {qemu_img.PROGRAM}", advise_install(host.which, "qemu-utils"))
     with contextlib.ExitStack() as stack:
         operation = stack.enter_context(
             operate(host, options.command, details=order.source, is_dry_run=options.is_dry_run)
@@ -203,7 +204,9 @@ class _Import:
             return EMULATED if machine.is_windows else AS_IS
         if not virt_v2v.find_program(self._host):
             raise UserError(
-                f"not installed: {virt_v2v.PROGRAM}", advise("apt install virt-v2v"), "--as-is imports without it"
+                f"not installed: {virt_v2v.PROGRAM}",
+                advise_install(self._host.which, "virt-v2v"),
+                "--as-is imports without it",
             )
         if self.guest.pools.storage(self._pool).pool.kind == "rbd":
             remedy = (
@@ -228,6 +231,7 @@ class _Import:
             machine, self._boot = boot_choice.choose_boot(machine, self._contents, self._values.get("boot", ""))
         if devices:
             machine = vmware_devices.choose_devices(machine, devices, is_converted=self._converts)
+        machine = node_fit.with_offered_devices(self._host, machine)
         machine, kind = node_fit.with_machine_type(self._host, machine)
         xml, store = imported_definition.render(machine, kind), self.guest.store
         self._nodes = self._nodes or guest_processor.GuestNodes(store, self._name, kind, self._fields)
@@ -253,7 +257,8 @@ class _Import:
                 template = uefi_variables.read_template(self._host, is_secure=machine.has_secure_boot)
                 files[NVRAM] = uefi_variables.with_boot_entry(template, loader)
             except ValueError as error:
-                remedy = advise("apt install ovmf") + ", or copy the loader to \\EFI\\BOOT\\BOOTX64.EFI in the guest"
+                remedy = advise_install(self._host.which, "ovmf")
+                remedy += ", or copy the loader to \\EFI\\BOOT\\BOOTX64.EFI in the guest"
                 raise SourceError(with_remedy(f"cannot make a boot entry for {loader.path}: {error}", remedy)) from None
         return {name: content for name, content in files.items() if content}
 

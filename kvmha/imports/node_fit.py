@@ -7,9 +7,11 @@ import uuid
 from kvmha.admission import definition, libvirt_access
 from kvmha.changes import guest_ports, guest_processor
 from kvmha.policy.foreign_machine import SourceError, connect_cards
+from kvmha.policy.offered_devices import fit_devices
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.network import bridges, guest_networks
+from kvmha.tools.qemu import qemu_devices
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -73,6 +75,12 @@ def refuse_lost_vlans(store: GuestStore, machine: Machine, source: Machine, fiel
         nodes = guest_processor.list_allowed(store, machine.name, fields)
         _, objections = guest_ports.plan_port(store, machine.name, card.network, card.vlan, nodes=nodes)
         store.refuse([f"{objection}; or {_suggest_bridge(card, old[card.key])}" for objection in objections])
+
+
+def with_offered_devices(host: Host, machine: Machine) -> Machine:
+    """Return a machine without devices that this node's QEMU lacks. Raises CommandError."""
+    offered = qemu_devices.query_names(host)
+    return fit_devices(machine, offered) if offered else machine
 
 
 def with_machine_type(host: Host, machine: Machine) -> tuple[Machine, str]:

@@ -20,10 +20,11 @@ import zlib
 
 from kvmha.host import CommandError, ending_with_us
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.package_names import advise_install
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import with_remedy
 from kvmha.tools import ssh
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_nbd
@@ -313,7 +314,9 @@ class OtherHost:
     def serve_by_sftp(self, path: str) -> dict[str, Any]:
         """Return the same for a file of a host that has nothing of QEMU."""
         if self.host.which(nbdkit.PROGRAM) is None:
-            raise SourceError(with_remedy(f"not installed: {nbdkit.PROGRAM}", advise("apt install nbdkit")))
+            raise SourceError(
+                with_remedy(f"not installed: {nbdkit.PROGRAM}", advise_install(self.host.which, "nbdkit"))
+            )
         return self._serve(lambda socket: nbdkit.serve_sftp_argv(self.name, self._port, path, socket))
 
     def _serve(self, make_argv: Callable[[str], Sequence[str]]) -> dict[str, Any]:

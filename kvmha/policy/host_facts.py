@@ -194,6 +194,8 @@ class HostFacts(Record):
     """By the name of a field, why it is not known."""
     replica_disks: tuple[ReplicaDisk, ...] | None = None
     bridges: tuple[GuestBridge, ...] | None = None
+    mislabelled: tuple[str, ...] | None = None
+    """The files whose labels make an enforcing SELinux hinder DRBD's handlers, each as ``PATH is TYPE``."""
 
 
 INNER_KINDS: Mapping[str, type[Record]] = {

@@ -166,6 +166,8 @@ class NodeFacts(Record):
     """The machine itself, for ``kvmha host check``."""
     why_unknown: Mapping[str, str] = {}
     """By the name of a field, why it is not known."""
+    package_manager: str = ""
+    """dnf or zypper; empty for apt."""
 
     def refusal(self, field: str) -> str:
         """Return what the program says that refuses a configuration, or nothing."""
@@ -184,11 +186,11 @@ ADDED_FIELDS = (
     "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
     "places", "secrets", "open_screens", "runs_with_open_screen", "has_libvirt_hook",
     "has_kvm", "is_emulated", "runs_emulated", "cpu", "running_cpu", "guest_processor", "replica_disks", "media",
-    "bridges",
+    "bridges", "mislabelled", "package_manager",
 )  # fmt: skip
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 
-OPTIONAL_FIELDS = ("backups_lack", "alert_mistakes", "drbd_max_peers", "round_trips")
+OPTIONAL_FIELDS = ("backups_lack", "alert_mistakes", "drbd_max_peers", "round_trips", "package_manager")
 """Those that format 2 leaves out if they are empty."""
 
 NOT_TOLD = "its facts are of an older format (run kvmha cluster facts --format 2 there, with this version of kvmha)"

@@ -11,10 +11,11 @@ from xml.etree import ElementTree
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.package_names import advise_install
 from kvmha.policy.pools import MAKING, READY
 from kvmha.pools.disk_element import make_disk_element
 from kvmha.pools.storage import PoolStorage
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.ceph import cluster, rbd
 from kvmha.tools.libvirt import ceph_secret
@@ -63,9 +64,8 @@ class RbdStorage(PoolStorage):
                 subject = f"{node}: "
                 self.access.run(node, *cluster.pass_key_argv(self._user, "true"), timeout=NODE_TIMEOUT_S)
                 if not rbd.can_qemu_open(self.access.host_of(node)):
-                    raise CommandError(
-                        ("QEMU",), with_remedy("has no driver for RBD", advise("apt install qemu-block-extra"))
-                    )
+                    remedy = advise_install(self.access.host.which, "qemu-block-extra")
+                    raise CommandError(("QEMU",), with_remedy("has no driver for RBD", remedy))
             subject = ""
             self.query_names()
         except CommandError as error:

@@ -1,15 +1,27 @@
-# kvmha for RHEL 9, or with --define "suse_version 1500" for SLES 15. ./dev rpm builds both, on Debian too, so nothing here
-# depends on the builder's distribution: no macros of it, and no byte code, which each machine makes for its own Python.
+# kvmha for RHEL 9 and 10 (the macro rhel), and SLES 15 and 16 (suse_version). ./dev rpm builds all four, on Debian too, so
+# nothing here depends on the builder's distribution: no other macros of it, and no byte code, which each machine makes itself.
 
-%if 0%{?suse_version}
-# Python 3.6 is /usr/bin/python3 there. 3.11 and its libraries come with the module "Python 3"; only for libvirt there is no
-# binding, and pip brings it: python3.11 -m pip install libvirt-python
-%global python python3.11
-%global library /usr/lib/python3.11/site-packages
+%if 0%{?suse_version} >= 1600
+%global python_version 3.13
+%global suse_python python313
 %else
-%global python python3
-%global library /usr/lib/python3.9/site-packages
+%if 0%{?suse_version}
+# Python 3.6 is /usr/bin/python3 there. 3.11 and its libraries come with the module "Python 3".
+%global python_version 3.11
+%global suse_python python311
+%else
+%if 0%{?rhel} >= 10
+%global python_version 3.12
+%else
+%global python_version 3.9
 %endif
+%endif
+%endif
+%global python python3
+%if 0%{?suse_version}
+%global python python%{python_version}
+%endif
+%global library /usr/lib/python%{python_version}/site-packages
 # Nothing is to be stripped or compiled.
 %global __os_install_post %{nil}
 %global agents /usr/lib/ocf/resource.d/kvmha
@@ -25,21 +37,25 @@ BuildArch: noarch
 AutoReqProv: no
 
 %if 0%{?suse_version}
-Requires: iproute2 procps python311 python311-Jinja2 python311-PyYAML python311-lxml python311-psutil python311-rich
-Recommends: chrony crmsh fence-agents-ipmilan fuse3 libvirt-daemon-qemu nbdkit qemu-tools restic
-Recommends: drbd-utils python311-pyfuse3 python3-libnbd thin-provisioning-tools
+Requires: %{suse_python}-Jinja2 %{suse_python}-PyYAML %{suse_python}-psutil %{suse_python}-rich
+Recommends: (fence-agents-ipmilan or fence-agents) crmsh drbd-kmp-default drbd-utils libvirt-daemon-qemu thin-provisioning-tools
+Recommends: %{suse_python}-prometheus-client %{suse_python}-pyfuse3
+%if 0%{?suse_version} >= 1600
+# It is built only for the system's own Python.
+Recommends: python3-libnbd
+%endif
+Suggests: nut
 %else
 # python3-rich is in EPEL.
-# The library is installed for one Python, and RHEL 10 has another.
-Requires: python(abi) = 3.9
-Requires: iproute procps-ng python3 python3-jinja2 python3-libvirt python3-lxml python3-psutil python3-pyyaml python3-rich
-Recommends: chrony dnsmasq fence-agents-ipmilan fuse3 libvirt-daemon-kvm nbdkit pcs qemu-img restic
-Recommends: device-mapper-persistent-data python3-libnbd python3-prometheus_client python3-pyfuse3
+Requires: python3-jinja2 python3-psutil python3-pyyaml python3-rich
+Recommends: device-mapper-persistent-data fence-agents-ipmilan libvirt-daemon-kvm pcs
+Recommends: python3-libnbd python3-prometheus_client python3-pyfuse3
+Suggests: nut-client
 %endif
 Requires: kvmha-agents = %{version}-%{release}
 Requires(pre): /usr/sbin/useradd
-Recommends: lvm2 nftables openssh-server openssl pacemaker virt-install xorriso
-Suggests: bash-completion fio nut-client
+Recommends: chrony dnsmasq fuse3 libvirt-client lvm2 nbdkit nftables openssh-server openssl pacemaker restic virt-install xorriso
+Suggests: bash-completion fio
 # The lab was a part of this package: an upgrade installs both that replace it.
 Obsoletes: kvmha < 0.2.0
 
@@ -52,10 +68,17 @@ agents are in the package kvmha-agents.
 Summary: Pacemaker's resource agents for KVM guests, addresses and DRBD
 AutoReqProv: no
 %if 0%{?suse_version}
-Requires: iproute2 procps python311 python311-lxml
+Requires: iproute2 procps %{suse_python} %{suse_python}-lxml
 Recommends: qemu-tools
+%if 0%{?suse_version} >= 1600
+Requires: %{suse_python}-libvirt-python
 %else
-Requires: python(abi) = 3.9
+# Where a service pack lacks it: python3.11 -m pip install libvirt-python
+Recommends: %{suse_python}-libvirt-python
+%endif
+%else
+# The library is installed for one Python.
+Requires: python(abi) = %{python_version}
 Requires: iproute procps-ng python3 python3-libvirt python3-lxml
 Recommends: qemu-img
 %endif
@@ -96,7 +119,8 @@ it shows a guest's screen, and without it the serial console.
 # Python needs none.
 
 %install
-PYTHON=$(command -v %{python} || command -v python3)
+PYTHON=/usr/bin/%{python}
+[ -x "$PYTHON" ] || PYTHON=/usr/bin/python3
 export PYTHON PYTHONDONTWRITEBYTECODE=1
 "$PYTHON" -c 'import setuptools; setuptools.setup()' --quiet install --root %{buildroot} --no-compile \
     --single-version-externally-managed --prefix /usr --install-lib %{library} --install-scripts /usr/bin --install-data /usr
@@ -164,6 +188,11 @@ PROGRAM
 fi
 
 %posttrans agents
+# Also where SELinux is off for now: the next relabel takes the contexts from the module.
+if [ -e /etc/selinux/config ] && command -v semodule > /dev/null; then
+    semodule -X 200 -i /usr/share/kvmha/selinux/kvmha.cil || :
+    restorecon -R -i /usr/lib/kvmha /usr/share/kvmha /var/lib/kvmha || :
+fi
 find %{library}/kvmha -name __pycache__ -prune -exec rm -rf {} +
 %{python} -I -m compileall -q %{library}/kvmha > /dev/null || :
 for agent in /usr/share/kvmha/agents/*; do
@@ -219,6 +248,7 @@ if [ "$1" = 0 ]; then
 fi
 
 %postun agents
+[ "$1" != 0 ] || semodule -X 200 -r kvmha 2> /dev/null || :
 [ ! -d /run/systemd/system ] || systemctl daemon-reload || :
 
 %preun lab

@@ -37,6 +37,38 @@ OTHER_CONTENT = {
     "/usr/bin/kvmha": "the start script, which each packaging tool writes in its own way",
 }
 
+RHEL = (
+    "iproute procps-ng python3 python3-jinja2 python3-libvirt python3-lxml python3-psutil python3-pyyaml python3-rich"
+)
+SLES = "iproute2 procps {0} {0}-Jinja2 {0}-lxml {0}-psutil {0}-PyYAML {0}-rich"
+
+SYSTEMS = {
+    "el9": ("3.9", f"{RHEL} python(abi) = 3.9"),
+    "el10": ("3.12", f"{RHEL} python(abi) = 3.12"),
+    "sle15": ("3.11", SLES.format("python311")),
+    "sle16": ("3.13", SLES.format("python313") + " python313-libvirt-python"),
+}
+"""The Python of each system, and its names."""
+
+SYSTEM_SPEC = """\
+Name: system
+Version: 1
+Release: 1
+Summary: x
+License: MIT
+BuildArch: noarch
+Provides: /bin/sh /usr/sbin/useradd {}
+%description
+x
+%files
+"""
+
+DNF_OPTIONS = (
+    '--assumeyes --noplugins --config=dnf.conf --installroot="$PWD/root" --releasever=9 --setopt=reposdir="$PWD/none" '
+    "--setopt=tsflags=test install"
+)
+ZYPPER_OPTIONS = '--non-interactive --root "$PWD/root" install --dry-run'
+
 
 def run(*argv: object, cwd: Path | str = "/") -> str:
     """Run a command and return its output; what it says to an error is the test's message."""
@@ -92,14 +124,23 @@ def unexplained(paths: set[str], reasons: dict[str, str]) -> list[str]:
     return sorted(path for path in paths if not any(re.fullmatch(pattern, path) for pattern in reasons))
 
 
+@pytest.fixture(scope="module")
+def rpms(checkout):
+    """The folder with the RPMs."""
+    run("./dev", "rpm", cwd=checkout)
+    return checkout / "dist"
+
+
+@pytest.mark.usefixtures("rpms")
 def test_the_rpm_has_what_the_debian_package_has(checkout, tmp_path):
     run("./dev", "deb", cwd=checkout)
-    run("./dev", "rpm", cwd=checkout)
     version = kvmha.__version__
     debian = debian_files(checkout / f"dist/kvmha_{version}_all.deb", tmp_path)
     rhel = rpm_files(checkout / f"dist/kvmha-{version}-1.el9.noarch.rpm")
     sles = rpm_files(checkout / f"dist/kvmha-{version}-1.sle15.noarch.rpm")
     assert set(rhel) == set(sles)
+    for system in ("el10", "sle16"):
+        assert set(rpm_files(checkout / f"dist/kvmha-{version}-1.{system}.noarch.rpm")) == set(rhel)
     lab = debian_files(checkout / f"dist/kvmha-lab_{version}_all.deb", tmp_path)
     lab = {path: file for path, file in lab.items() if not path.startswith("/usr/share/doc/kvmha-lab/")}
     assert lab == rpm_files(checkout / f"dist/kvmha-lab-{version}-1.el9.noarch.rpm")
@@ -134,8 +175,30 @@ def test_lintian_has_no_error_and_no_warning(checkout):
     assert run("lintian", "--no-cfg", "--fail-on", "error,warning", *packages, cwd=checkout) == ""
 
 
+@pytest.mark.parametrize("system", SYSTEMS)
+def test_the_manuals_command_finds_all_that_the_rpms_of_a_system_require(checkout, rpms, tmp_path, system):
+    """The system is one package that provides the names. Nothing is installed: the scripts would need a shell."""
+    python, provided = SYSTEMS[system]
+    (tmp_path / "system.spec").write_text(SYSTEM_SPEC.format(provided))
+    run("rpmbuild", "-bb", f"--define=_topdir {tmp_path}", tmp_path / "system.spec")
+    root = tmp_path / "root"
+    run("rpm", "--root", root, "--install", *tmp_path.glob("RPMS/noarch/*.rpm"))
+    for package in rpms.glob(f"*-{kvmha.__version__}-1.{system}.noarch.rpm"):
+        shutil.copy(package, tmp_path)
+    (tmp_path / "dnf.conf").write_text("[main]\n")
+    manager, options = ("dnf", DNF_OPTIONS) if system.startswith("el") else ("zypper", ZYPPER_OPTIONS)
+    (arguments,) = re.findall(rf"`{manager} install ([^`]+)`", (checkout / "docs/tested.md").read_text())
+    output = run("sh", "-c", f"{manager} {options} {arguments}", cwd=tmp_path)
+    assert "kvmha-agents" in output
+    (agents,) = tmp_path.glob("kvmha-agents-*.rpm")
+    assert f"/usr/lib/python{python}/site-packages/kvmha/host.py" in run("rpm", "-qpl", agents)
+    assert "/usr/lib/firewalld/services/kvmha.xml" in run("rpm", "-qpl", agents)
+    first_line = run("sh", "-c", 'rpm2cpio "$0" | cpio -i --to-stdout "*/agents/DRBD" | sed -n 1p', agents)
+    assert first_line == f"#!/usr/bin/python{'3' if manager == 'dnf' else python} -IS\n"
+
+
+@pytest.mark.usefixtures("rpms")
 def test_both_rpms_replace_the_one_that_had_the_lab(checkout):
-    run("./dev", "rpm", cwd=checkout)
     for name in ("kvmha", "kvmha-lab"):
         package = checkout / f"dist/{name}-{kvmha.__version__}-1.el9.noarch.rpm"
         assert run("rpm", "-qp", "--obsoletes", package) == "kvmha < 0.2.0\n"

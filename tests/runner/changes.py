@@ -13,7 +13,7 @@ TESTS = {
     "kvmha/adopt/": "lab/adopt lab/pcs_cluster",
     "kvmha/alert/": "lab/cold_start lab/pacemaker_alerts",
     "kvmha/apply/": "lab/apply* lab/getting_started* lab/drbd/getting_started* lab/drbd/nodes lab/drbd/upgraded_pair "
-    "lab/played_quorum lab/drbd/pair_watchdogs sim/mains",
+    "lab/played_quorum lab/drbd/pair_watchdogs sim/mains contract/other_systems",
     "kvmha/backup/": "backups/* zoo/* contract/backup_* lab/*backup* lab/drbd/snapshot*",
     "kvmha/changes/": "zoo/* backups/recovery lab/guest_* lab/cluster_definitions",
     "kvmha/check/": "contract/layouts lab/cluster_check lab/host_check lab/contract_in_node lab/drbd/host_mistakes",
@@ -48,7 +48,7 @@ TESTS = {
     "kvmha/resources/": "lab/acceptance lab/failover",
     "kvmha/resources/drbd/": "lab/drbd/agent lab/drbd/faults lab/drbd/power_cuts lab/drbd/story lab/drbd/tie_breaker "
     "lab/drbd/failed_migrations lab/drbd/pair_late_fencing lab/drbd/pair_migrations lab/drbd/pair_resyncs "
-    "sim/held_roles shell_agents/replica",
+    "lab/drbd/selinux sim/held_roles shell_agents/replica",
     "kvmha/resources/floating_ip/": "contract/floating_ip_drills lab/floating_ip* shell_agents/address",
     "kvmha/resources/virtual_domain/": "zoo/* contract/stalled_ceph lab/virtual_domain lab/stop lab/start_checks "
     "contract/guest_resets shell_agents/guest "
@@ -72,6 +72,8 @@ TESTS = {
     "packaging/": "contract/packages lab/package_split lab/upgrade lab/release_upgrade lab/site_upgrade "
     "lab/drbd/agents_alone",
     "packaging/ansible/": "lab/ansible",
+    "packaging/firewalld/": "contract/other_systems contract/packages",
+    "packaging/selinux/": "lab/drbd/selinux contract/packages",
     "packaging/prometheus/": "contract/recorded_metrics lab/monitoring",
     "tests/sim/tools/": "sim/* lab/*played_*",
 }

@@ -21,7 +21,7 @@ FEATURES = {
 FLOORS = (
     {"record", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
     {"remedy"},
-    {"errors"},
+    {"errors", "package_names"},
     {"host", "stored_json", "data_files"},
     {"policy"},
     {"tools"},

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.check.hosts.host_rule import hosts_with, known_hosts
 from kvmha.check.rule import NODES, NOTE, WARNING, Problem, Rule
+from kvmha.package_names import APT
 from kvmha.remedy import SHELL, advise_step
 
 TYPE_CHECKING = False
@@ -152,13 +153,16 @@ def _check_cockpit_machines(facts: Facts) -> Iterator[RuleResult]:
         if unknown:
             yield unknown
         elif host and host.has_cockpit_machines:
+            manager = next(each.package_manager for each in facts.nodes if each.host is host) or APT
             yield Problem(
                 subject=node,
                 message="Cockpit's page Virtual machines shuts down, migrates and changes guests without the cluster, "
                 "which takes that for a failure",
                 chain="cockpit-machines is installed",
                 by_hand=(
-                    advise_step("apt remove cockpit-machines", "cockpit-kvmha has a page for the cluster", node=node),
+                    advise_step(
+                        f"{manager} remove cockpit-machines", "cockpit-kvmha has a page for the cluster", node=node
+                    ),
                 ),
             )
 

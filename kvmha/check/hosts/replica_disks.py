@@ -1,10 +1,12 @@
-"""Rules about the disks below DRBD: their sectors, and the chunks of their thin pools."""
+"""Rules about what is below DRBD: the sectors of its disks, the chunks of their thin pools, and SELinux's labels."""
 
 from __future__ import annotations
 
 from kvmha.check.hosts.host_rule import known_hosts
 from kvmha.check.rule import ERROR, NODES, WARNING, Problem, Rule, Unknown
 from kvmha.policy import thin_layout
+from kvmha.remedy import advise_step
+from kvmha.tools.linux import security_modules
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -42,7 +44,28 @@ def _check_chunks(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
+def _check_labels(facts: Facts) -> Iterator[RuleResult]:
+    for node in facts.nodes:
+        if node.host is None:
+            continue
+        if reason := node.host.why_unknown.get("mislabelled"):
+            yield Unknown(subject=node.node, message=reason)
+        if wrong := node.host.mislabelled:
+            yield Problem(
+                subject=node.node,
+                message="SELinux may keep DRBD's handlers from their files: no guest on DRBD would fail over to it",
+                chain=f"{wrong[0]}, and {len(wrong) - 1} more" if wrong[1:] else wrong[0],
+                by_hand=(
+                    advise_step(f"semodule -X 200 -i {security_modules.MODULE}", node=node.node),
+                    advise_step("restorecon -R /usr/lib/kvmha /usr/share/kvmha /var/lib/kvmha", node=node.node),
+                ),
+            )
+
+
 RULES = (
+    Rule(id="selinux-labels", severity=ERROR, area=AREA, needs=(NODES,), find=_check_labels,
+         looks_at="The labels of DRBD's handlers and records, where SELinux is enforcing.",
+         why="After a relabel, DRBD may promote no survivor."),
     Rule(id="sectors-differ", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sectors,
          looks_at="The logical sectors of the disks below each DRBD resource, on all nodes.",
          why="The replicas connect without a warning, and the first write of 512 bytes detaches the one with 4096."),

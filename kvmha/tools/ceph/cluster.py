@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 
 from kvmha.host import CommandError, CommandTimeout, ending_with_us
+from kvmha.package_names import advise_install
 from kvmha.policy.pools import PoolUse
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -42,7 +43,7 @@ def run_as(host: Host, user: str, program: str, *words: str, timeout: float = 0.
     """Run ceph or rbd as a user, and return its result whatever the exit code. Raises CommandError."""
     argv = (program, "--conf", CONFIG, "--id", user, *words)
     if host.which(program) is None:
-        raise CommandError(argv, with_remedy("is not installed", advise("apt install ceph-common")))
+        raise CommandError(argv, with_remedy("is not installed", advise_install(host.which, "ceph-common")))
     try:
         done = host.run(*ending_with_us(), *argv, timeout=timeout or TIMEOUT_S, ok=None)
     except CommandTimeout:

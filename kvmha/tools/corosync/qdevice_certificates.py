@@ -15,7 +15,7 @@ IS_INSTALLED = f"certutil -L -d {NODE_FOLDER} -n 'Cluster Cert'"
 # The answer of each script is its last line: a login and the tools print more.
 READ_AUTHORITY = f"""\
 if [ ! -e {SERVER_FOLDER}/qnetd-cacert.crt ]; then
-    echo 'qnetd is not set up (apt install corosync-qnetd, or corosync-qnetd-certutil -i)' >&2
+    echo 'qnetd is not set up (install corosync-qnetd, or run corosync-qnetd-certutil -i)' >&2
     exit 1
 fi
 echo

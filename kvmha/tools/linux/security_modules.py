@@ -1,9 +1,11 @@
-"""AppArmor and SELinux, as the kernel shows them in /sys."""
+"""AppArmor and SELinux, as the kernel shows them."""
 
 from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
     from kvmha.host import Host
 
 APPARMOR_PROFILES = "/sys/kernel/security/apparmor/profiles"
@@ -14,6 +16,15 @@ SELINUX_BOOLEANS = {
     "fuse": "virt_use_fusefs",
 }  # fmt: skip
 """By type of file system, what lets a guest use its files (virt.te of selinux-policy)."""
+
+MODULE = "/usr/share/kvmha/selinux/kvmha.cil"
+"""kvmha's file contexts."""
+
+DRBD_PROGRAM = "drbd_exec_t"
+CLUSTER_PROGRAM = "cluster_exec_t"
+
+RECORD_TYPES = ("drbd_var_lib_t", "cluster_var_lib_t")
+"""What both DRBD's domain and the cluster's may write. A folder that an agent makes gets the second one."""
 
 
 def has_apparmor(host: Host) -> bool:
@@ -30,6 +41,18 @@ def missing_boolean(host: Host, file_system: str) -> str:
     """Return the boolean of SELinux that is off and keeps guests from a type of file system; empty for none."""
     name = SELINUX_BOOLEANS.get(file_system.partition(".")[0], "")
     return name if name and is_selinux_enforcing(host) and not _is_on(host, f"{SELINUX}/booleans/{name}") else ""
+
+
+def has_type(host: Host, program: str, wanted: str) -> bool:
+    """Tell whether a program is installed, and has this type. Raises OSError."""
+    path = host.which(program)
+    return path is not None and host.selinux_type(path) == wanted
+
+
+def list_mislabelled(host: Host, paths: Iterable[str], types: Sequence[str]) -> list[str]:
+    """Return those of these files that exist with another type, as ``PATH is TYPE``. Raises OSError."""
+    labels = {path: host.selinux_type(path) for path in paths if host.may_exist(path)}
+    return [f"{path} is {label}" for path, label in labels.items() if label not in types]
 
 
 def _is_on(host: Host, path: str) -> bool:

@@ -17,6 +17,8 @@ class Firewall:
         """The addresses of the fence devices that the node does not reach."""
         self.rejects_migrations = False
         """A rule of the site, which outlasts a boot."""
+        self.dropped_ports = ()
+        """Those that only the trial of kvmha cluster setup finds closed."""
 
     def load(self, rules):
         cuts_links = all(f'{way}ifname "eth0" drop;' in rules for way in "io")

@@ -13,6 +13,7 @@ from kvmha.apply.host_survey import BARE, FOREIGN, MEMBER, HostSurvey, parse_sur
 from kvmha.description import cluster_yaml, render
 from kvmha.errors import UserError
 from kvmha.host import Host
+from kvmha.remedy import remedies_of
 from kvmha.tools.corosync import corosync_conf
 
 NODE = """\
@@ -47,6 +48,7 @@ def survey(**answers):
         "conffiles": f" {corosync_conf.PATH} {hashlib.md5(PLACEHOLDER.encode()).hexdigest()}\n",
         "addresses": "2: br0    inet 10.0.0.1/24 scope global br0\n3: eth1    inet6 fd00:0::1/64 scope global\n",
         **dict.fromkeys(("conf", "key", "cib", "mark", "active", "programs", "drbd", "authority", "certificate"), ""),
+        "firewall": "",
     } | answers  # fmt: skip
     lines = (f"survey {name} {base64.b64encode(text.encode()).decode()}\n" for name, text in parts.items())
     return parse_survey("n1", "Welcome to n1\n" + "".join(lines))
@@ -168,3 +170,19 @@ def test_the_folder_of_another_authority_is_refused(certified, tmp_path):
     with pytest.raises(UserError, match="belongs to another authority"):
         certified.plan(n2=HostSurvey(node="n2"))
     assert certified.plan(replaces_all=True) == (("n1", "n2"), ())
+
+
+@pytest.mark.parametrize(
+    ("managers", "remedies"),
+    [
+        ("dnf", ["dnf install fence-agents-ipmilan", "dnf install qemu-img", "dnf install kmod-drbd9x"]),
+        ("dnf zypper", ["zypper install fence-agents", "zypper install qemu-tools", "zypper install drbd-kmp-default"]),
+        ("apt-get dnf", ["apt install fence-agents", "apt install qemu-utils", "apt install linux-image-amd64"]),
+    ],
+)
+def test_remedies_are_for_the_package_manager_of_the_host(managers, remedies):
+    described = describe(more=POOL)
+    programs = host_requirements.list_programs(described, "n1").keys() - {"fence_ipmilan", "qemu-img"}
+    found = survey(programs=" ".join((managers, *programs)))
+    errors = host_requirements.survey_errors(described, described.nodes[0], found)
+    assert [remedy.command for remedy in remedies_of(*errors)] == remedies

@@ -18,7 +18,7 @@ HOST = HostFacts(
     tcp_buffers=(4096, 6144), kernel="6.1.0-32-amd64", processor="Intel(R) Xeon(R) Gold 6130", microcode="0x2007006",
     clock_source="tsc", steal_percent=0.0, stalls=(Stall(resource="io", kind="some", percent=12.0),), zoned_disks=(),
     write_latency=(WriteLatency(folder="/srv/vm", sync_ms=2.0),), drills=("nfs-lost",),
-    unattended_upgrades=(), has_cockpit_machines=False,
+    unattended_upgrades=(), has_cockpit_machines=False, mislabelled=(),
 )  # fmt: skip
 
 

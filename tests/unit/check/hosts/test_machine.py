@@ -37,6 +37,10 @@ def test_nothing_is_wrong_with_healthy_hosts():
             "dnf-automatic is on, and does not leave out corosync and pacemaker", id="unattended",
         ),
         pytest.param({"has_cockpit_machines": True}, "cockpit-machines", "cockpit-machines is installed", id="cockpit"),
+        pytest.param(
+            {"mislabelled": ("/var/lib/kvmha/drbd is var_lib_t", "/var/lib/kvmha/drbd/r0 is var_lib_t")},
+            "selinux-labels", "/var/lib/kvmha/drbd is var_lib_t, and 1 more", id="labels",
+        ),
         pytest.param({"clock_source": "hpet"}, "slow-clock", "clock source hpet; expected tsc", id="clock"),
         pytest.param(
             {"zoned_disks": ("sdb host-aware",)}, "zoned-disk", "/sys/block/sdb/queue/zoned: host-aware", id="zoned"

@@ -1,0 +1,15 @@
+"""A host's part in the trial of ports of kvmha cluster setup."""
+
+from __future__ import annotations
+
+from kvmha.apply import host_ports
+from kvmha.errors import UserError
+
+
+def print_answer(targets: str) -> int:
+    """Try the targets, print which are blocked, and return the exit code."""
+    try:
+        print(host_ports.answer(targets))
+    except (TypeError, ValueError, OverflowError) as error:
+        raise UserError(f"{host_ports.OPTION}: {error} (expected a JSON list of [address, port, source])") from None
+    return 0
