@@ -29,6 +29,7 @@ for name in MAKE_A_HOST:
 replace(agent, "_read_environment", lambda: dict(current.process.env))
 # The files of a RemoteHost are those of the node that asks.
 replace(RemoteHost, "exists", lambda _remote, path: current.process.node.host.exists(path))
+replace(RemoteHost, "kind", lambda _remote, path: current.process.node.host.kind(path))
 
 
 # Equal texts come again and again, and what is made of them is frozen.
