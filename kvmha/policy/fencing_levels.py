@@ -60,6 +60,9 @@ AGENT_TRIES = 2
 RETRY_SHARE = 0.7
 """An agent is not run again once it has used this share of its timeout (st_actions.c: update_remaining_timeout)."""
 
+ENDLESS_AGENTS = ("fence_redfish",)
+"""Their requests have no timeout, so only Pacemaker ends their wait for a silent device."""
+
 _TRAITS = {
     **dict.fromkeys(power_agents.POWER_AGENTS, (SWITCHES, ROOM)),
     **dict.fromkeys(power_agents.STRIP_AGENTS, (SWITCHES, ROOM)),
@@ -216,6 +219,8 @@ def _off_s(device: NodeFenceDevice) -> float:
 def failure_s(device: NodeFenceDevice) -> float:
     """Return how long the fencer tries a device that gets no answer."""
     limit_s = device.timeout_s or device.most_s
+    if device.agent in ENDLESS_AGENTS:
+        return limit_s
     # The wait for a crash kernel is exact; the agent of a silent device may give up in time for a second try.
     is_run_once = kind_of(device.agent) == CONFIRMS and device.most_s >= RETRY_SHARE * limit_s
     return min(device.most_s if is_run_once else AGENT_TRIES * device.most_s, limit_s)

@@ -53,6 +53,11 @@ def test_kdump_is_run_again_while_most_of_its_timeout_is_left(wait_s, failure_s)
     assert model.failure_s(KDUMP.replace(most_s=wait_s)) == failure_s
 
 
+def test_a_silent_redfish_controller_takes_pacemakers_whole_timeout():
+    assert model.failure_s(CONTROLLER) == 54
+    assert model.failure_s(CONTROLLER.replace(agent="fence_redfish")) == 60
+
+
 def test_each_device_waits_for_its_delay_and_the_node_runs_until_the_last_has_switched_off():
     strips = (each.replace(delay_s=2.0, delay_most_s=2.0, off_s=1.0) for each in STRIPS)
     course = model.predict_course(model.group_levels(strips))
