@@ -365,7 +365,7 @@ def test_the_status_of_a_saved_cib_names_what_was_never_proven(files, capsys):
     words = ["status", "--cib", files[0], "--corosync-conf", files[1]]
     assert main(words, HOST) == 1
     said = " ".join(capsys.readouterr().out.split())
-    assert "the devices answer, but never switched off n1, n2, n3 in a test" in said
+    assert "proven: no level; not proven: level 1 of n1, n2, n3 and level 2 of n1, n2, n3" in said
     assert "paths not tested in the last 2 days" in said
     assert main([*words, "--json"], HOST) == 1
     said = json.loads(capsys.readouterr().out)

@@ -24,9 +24,16 @@ def run_unread(answers, mocker, error, *broken):
     """Return whether the move was aborted, its state, and how often its constraint was removed."""
     move = answers.make_move()
     removal = mocker.spy(move, "remove_constraint")
+
+    def stop_and_fail(display, *_error):
+        # An older rich allows only one display at a time, so the next test needs this one stopped.
+        display.stop()
+        raise error
+
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("rich.live.Live.__exit__", stop_and_fail)
         patch.setattr("sys.stdout.isatty", lambda: True, raising=False)
-        for name in ("builtins.print", "rich.live.Live.__exit__", *broken):
+        for name in ("builtins.print", *broken):
             patch.setattr(name, mocker.Mock(side_effect=error))
         was_aborted = run_move(answers.context, move, TerminalReporter(answers.host, is_quiet=False))
     return was_aborted, move.state, removal.call_count

@@ -72,7 +72,8 @@ def test_a_monitor_names_the_file_and_neither_it_nor_a_stop_fails(host, drbd, ac
     assert act("stop") == codes.SUCCESS
 
 
-def test_a_start_connects_nothing(host, drbd, act, reasons):
+def test_a_start_connects_nothing(host, drbd, act, reasons, mocker):
+    mocker.patch("posix.geteuid", return_value=0)
     drbd.is_up = False
     deny(host, ACCOUNT)
     assert (act("start"), drbd.is_up) == (codes.ERR_GENERIC, False)
