@@ -142,8 +142,8 @@ class PowerCycle:
         fencers = sorted({path.node for path in fence_trials.fence_paths(facts) if path.target == target} - {target})
         if fencers and access.here not in fencers and PLACE not in open_gates:
             problem = "cannot switch itself off" if target == access.here else f"is not fenced from {access.here}"
-            option = f" --level {level}" if level else ""
-            remedy = advise(f"kvmha fence prove --node {target} --power-cycle{option}", node=fencers[0])
+            option = ("--level", str(level)) if level else ()
+            remedy = advise(("kvmha", "fence", "prove", "--node", target, "--power-cycle", *option), node=fencers[0])
             raise UserError(f"{target}: {problem}", remedy)
         self.level = fence_trials.select_level(facts, target, access.here, level)
         self.request = DrillRequest(
