@@ -33,10 +33,16 @@ def fail_once(world, words):
     world.on_step = on_step
 
 
-def test_a_battery_that_ends_at_any_step_of_a_drain():
+BATTERY_PARTS = 16
+"""The drain has over 150 steps, and each takes seconds."""
+
+
+@pytest.mark.parametrize("part", range(BATTERY_PARTS))
+def test_a_battery_that_ends_at_any_step_of_a_drain(part):
     case = power.NO_TIME_TO_MIGRATE
     points = [point for point in driver.find_points(case) if (point.kind, point.node) == (POWER, case.node)]
-    judge(driver.try_points(case, points))
+    assert len(points) >= BATTERY_PARTS
+    judge(driver.try_points(case, points[part::BATTERY_PARTS]))
 
 
 def test_a_node_without_quorum_stops_its_guest_and_writes_no_hold():
