@@ -1,4 +1,4 @@
-"""The operation that this command is in, for the doors through which changes pass; ``operations.frame`` sets it."""
+"""The operation that this command is in, for the doors through which changes pass; ``command_frame.frame`` sets it."""
 
 from __future__ import annotations
 

@@ -6,10 +6,10 @@ import hashlib
 import os
 import shutil
 
-from kvmha.guest_data.guest_view import DiskView, GuestView
+from kvmha.actions.backup_store.catalog import find_backups
+from kvmha.actions.backup_store.store import store_view
+from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
-from kvmha.repositories.catalog import find_backups
-from kvmha.repositories.store import store_view
 from kvmha.tools.restic import Restic
 
 MIB = 1 << 20

@@ -28,8 +28,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from kvmha.facts import Facts
-    from kvmha.facts.records import FenceDevice
+    from kvmha.cluster.facts import Facts
+    from kvmha.cluster.facts.records import FenceDevice
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
@@ -79,7 +79,7 @@ def _give_way_in_split(host: Host) -> None:
 
 def is_to_lose(facts: Facts, snapshot: ClusterSnapshot, here: str, peer: str) -> bool:
     """Tell whether a node gives way: the one whose own fencing is delayed less."""
-    from kvmha.facts.fence_levels import list_levels
+    from kvmha.cluster.facts.fence_levels import list_levels
     from kvmha.policy.failover import priority_delay
     from kvmha.policy.fencing_levels import predict_course
 
@@ -91,7 +91,7 @@ def is_to_lose(facts: Facts, snapshot: ClusterSnapshot, here: str, peer: str) ->
 
 
 def _may_lose(host: Host, facts: Facts, here: str, peer: str) -> bool:
-    from kvmha.gather import cluster_source
+    from kvmha.cluster.state import cluster_source
     from kvmha.tools.pacemaker import cib
     from kvmha.tools.pacemaker.cib import node_status
 
@@ -155,7 +155,7 @@ def _wait_for_turn(host: Host, facts: Facts, peer: str) -> None:
 
 def _has_working_agent(host: Host, facts: Facts, peer: str) -> bool:
     """Tell whether one of the peer's devices answers its agent."""
-    from kvmha.gather import fence_trials
+    from kvmha.cluster.state import fence_trials
     from kvmha.policy.fencing_proof import FAILED
 
     paths = [path for path in fence_trials.fence_paths(facts) if path.target == peer]

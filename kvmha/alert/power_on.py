@@ -99,7 +99,7 @@ def _without_stale_join(host: Host, status: ClusterStatus, node: str) -> Cluster
 
     If a pair's links return during the fencing, the target may win an election just before it goes off. The survivor
     then waits for it without end, and no coordinator records its loss (seen with 2.1.5). Its boot ends that, or
-    power/lost_election.py.
+    features/power/lost_election.py.
     """
     if not _is_stale_join(host, status, node):
         return status
@@ -125,7 +125,7 @@ def _find_last(status: ClusterStatus, node: str, *results: str) -> FenceEvent | 
 
 def is_set_aside(host: Host, status: ClusterStatus, live: Cib | None, node: str) -> bool:
     """Tell whether a node was lost in a standby or maintenance that is not that of an update or of its UPS."""
-    from kvmha.gather.update_record import find_updated_node
+    from kvmha.cluster.state.update_record import find_updated_node
     from kvmha.tools.pacemaker.cib import is_true, ups_drain
 
     last = _find_last(status, node, "success")
@@ -188,7 +188,7 @@ def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_dry_run: bool
     Raises CommandError, UserError.
     """
     # Imported only by the coordinator: it takes processor time from the guests that are being started.
-    from kvmha.gather import fence_trials
+    from kvmha.cluster.state import fence_trials
 
     if not is_dry_run and _is_stale_join(host, status, node):
         _tell_of_wait(host, status, node)

@@ -16,8 +16,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from kvmha.facts import Facts
-    from kvmha.facts.records import FenceDevice
+    from kvmha.cluster.facts import Facts
+    from kvmha.cluster.facts.records import FenceDevice
     from kvmha.host import Host
 
 PORT = 443
@@ -31,14 +31,14 @@ def gather_facts(host: Host) -> Facts:
     """Return the cluster's configuration, and load lxml only for that. Raises CommandError, UserError, ImportError."""
     if sys.flags.no_site:
         site.main()
-    from kvmha.gather import fence_trials
+    from kvmha.cluster.state import fence_trials
 
     return fence_trials.gather_facts(host)
 
 
 def list_devices(facts: Facts, node: str) -> tuple[FenceDevice, ...]:
     """Return the fence devices that do something to a node, of all levels."""
-    from kvmha.facts import fence_levels
+    from kvmha.cluster.facts import fence_levels
 
     return fence_levels.list_acting(facts, node)
 
@@ -51,7 +51,7 @@ def are_silent(host: Host, devices: Iterable[FenceDevice]) -> bool:
 
 def is_each_level_silent(host: Host, facts: Facts, node: str) -> bool:
     """Tell whether each level that could fence a node has a silent device."""
-    from kvmha.facts import fence_levels
+    from kvmha.cluster.facts import fence_levels
     from kvmha.policy.fencing_levels import NODE_LOST
 
     needed = [

@@ -5,18 +5,18 @@ from __future__ import annotations
 import argparse
 import functools
 
-from kvmha.adopt import adopt_plan, adopt_steps, live_plan
+from kvmha.actions.command_frame.frame import UnfinishedError, operate
 from kvmha.cli.output import ChangeReport, start_report
+from kvmha.cluster.state import stopped_resources
 from kvmha.errors import UserError
-from kvmha.gather import stopped_resources
-from kvmha.operations.frame import UnfinishedError, operate
+from kvmha.features.adopt import adopt_plan, adopt_steps, live_plan
 from kvmha.policy.claims import CONTROL
 from kvmha.remedy import advise, join
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.adopt.adopt_plan import AdoptPlan, Swap
-    from kvmha.adopt.adopt_steps import Proof
+    from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
+    from kvmha.features.adopt.adopt_steps import Proof
     from kvmha.host import Host
 
 

@@ -6,15 +6,15 @@ import json
 import sys
 import time
 
-from kvmha.backup.backup_status import read_status
+from kvmha.actions.backup_store import repository
 from kvmha.cli import output
 from kvmha.cli.backup_choice import format_ahead, format_disks, format_made_at, read_settings
+from kvmha.features.backup.backup_status import read_status
 from kvmha.policy import backup_plan, backup_records, backup_upkeep
 from kvmha.policy.backup_upkeep import format_done
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.record import plain
-from kvmha.repositories import repository
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

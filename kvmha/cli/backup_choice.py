@@ -8,17 +8,17 @@ import json
 import sys
 import time
 
+from kvmha.actions.backup_store import cluster_records, repository, stored_disks
+from kvmha.actions.backup_store.catalog import Catalog
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import ChangeReport
-from kvmha.description import backup_settings, site_yaml
+from kvmha.cluster.description import backup_settings, site_yaml
 from kvmha.errors import UserError
 from kvmha.policy.backup_plan import DAY_S, PASSWORD_FILE, BackupSettings
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
-from kvmha.repositories import cluster_records, repository, stored_disks
-from kvmha.repositories.catalog import Catalog
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -11,10 +11,10 @@ from kvmha.cli import output
 from kvmha.cli.backup_choice import choose, format_backup
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
+from kvmha.features.restore import single_files
 from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.record import plain
-from kvmha.restore import single_files
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ def get_files(args: argparse.Namespace, host: Host) -> int:
 
 
 def _serve(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.restore import file_session
+    from kvmha.features.restore import file_session
 
     # Without a buffer, whose lock a thread that still reads would hold at the end of the process.
     with open(sys.stdin.fileno(), "rb", buffering=0, closefd=False) as lines:

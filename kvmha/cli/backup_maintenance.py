@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kvmha.backup import maintenance
-from kvmha.backup.manual_removal import remove_backups
+from kvmha.actions.backup_store import cluster_records
 from kvmha.cli.backup_choice import confirm_loss, format_made_at, print_json_list, read_settings
 from kvmha.cli.output import print_progress, start_report
-from kvmha.description import backup_settings, cluster_yaml, site_yaml
+from kvmha.cluster.description import backup_settings, cluster_yaml, site_yaml
 from kvmha.errors import UserError
-from kvmha.repositories import cluster_records
+from kvmha.features.backup import maintenance
+from kvmha.features.backup.manual_removal import remove_backups
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha.backup.proof import prove_guest
+from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.cli.output import start_report
-from kvmha.copies.copy_lines import format_proof
 from kvmha.errors import UserError
+from kvmha.features.backup.proof import prove_guest
 from kvmha.record import plain
 from kvmha.tools.network import service_probe
 

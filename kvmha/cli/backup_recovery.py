@@ -6,6 +6,7 @@ import json
 import math
 import sys
 
+from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.cli import output
 from kvmha.cli.backup_choice import (
     confirm_loss,
@@ -19,21 +20,20 @@ from kvmha.cli.backup_choice import (
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, start_report
 from kvmha.errors import UserError
+from kvmha.features.restore import cluster_restore, guest_restore, old_description
+from kvmha.features.restore.cluster_restore import ALL, LEFT_OUT, ClusterRestore
+from kvmha.features.restore.stored_cluster import StoredCluster
 from kvmha.record import plain
-from kvmha.repositories import cluster_records, repository
-from kvmha.restore import cluster_restore, guest_restore, old_description
-from kvmha.restore.cluster_restore import ALL, LEFT_OUT, ClusterRestore
-from kvmha.restore.stored_cluster import StoredCluster
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
     from kvmha.cli.output import ChangeReport
+    from kvmha.features.restore.cluster_restore import GuestOutcome
+    from kvmha.features.restore.stored_cluster import ListedGuest
     from kvmha.host import Host
     from kvmha.policy.stored_backups import Backup
-    from kvmha.restore.cluster_restore import GuestOutcome
-    from kvmha.restore.stored_cluster import ListedGuest
     from kvmha.tools.restic import Restic
 
 FAILED = 1

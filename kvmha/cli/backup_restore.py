@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import shlex
 
+from kvmha.actions.backup_store import stored_disks
 from kvmha.cli.backup_choice import choose, confirm_loss, format_backup
 from kvmha.cli.output import print_progress, start_report
 from kvmha.errors import UserError
+from kvmha.features.restore.restore_folder import restore_to_folder
+from kvmha.features.restore.restore_in_place import InPlaceOrder, RestoredDisks, restore_in_place
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.secret_names import hide_logins
 from kvmha.remedy import advise, with_remedy
-from kvmha.repositories import stored_disks
-from kvmha.restore.restore_folder import restore_to_folder
-from kvmha.restore.restore_in_place import InPlaceOrder, RestoredDisks, restore_in_place
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import argparse
 
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import start_report
-from kvmha.migration.balance import Balance
+from kvmha.features.migration.balance import Balance
 from kvmha.record import plain
 
 TYPE_CHECKING = False

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.admission.author import find_author
-from kvmha.changes.guest_store import ChangeOptions
+from kvmha.actions.admission.author import find_author
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.cli.output import print_progress
 
 TYPE_CHECKING = False

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from kvmha.cli.output import start_report
-from kvmha.description import cluster_yaml, description_text, output_folder, render, stored_description
+from kvmha.cluster.description import cluster_yaml, description_text, output_folder, render, stored_description
+from kvmha.cluster.facts import facts_from_files, first_description
+from kvmha.cluster.state.cluster_source import read_text_file
 from kvmha.errors import UserError
-from kvmha.facts import facts_from_files, first_description
-from kvmha.gather.cluster_source import read_text_file
 from kvmha.host import CommandError
 from kvmha.policy.secret_names import hide_logins
 from kvmha.remedy import advise

@@ -7,11 +7,11 @@ import json
 import shlex
 import sys
 
-from kvmha.apply import apply_plan, apply_steps, difference_commands, host_files, new_cluster
-from kvmha.apply.apply_description import Applied, ApplyOptions, carry_out, find_refusal, plan_description
+from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.errors import UserError
-from kvmha.operations.frame import operate
+from kvmha.features.apply import apply_plan, apply_steps, difference_commands, host_files, new_cluster
+from kvmha.features.apply.apply_description import Applied, ApplyOptions, carry_out, find_refusal, plan_description
 from kvmha.policy.secret_names import HIDDEN, hide_addresses
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
 
-    from kvmha.apply.apply_plan import ApplyPlan, WantedCluster
-    from kvmha.apply.host_files import HostFiles
+    from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
+    from kvmha.features.apply.host_files import HostFiles
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib.difference import Difference, FieldChange
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 import sys
 
-from kvmha import check
 from kvmha.cli.findings import announce_queries, print_report, print_rules
+from kvmha.cluster import check
+from kvmha.cluster.state import own_facts
+from kvmha.cluster.state.check_facts import CheckSources, gather_cluster_facts
 from kvmha.errors import UserError
-from kvmha.gather import own_facts
-from kvmha.gather.check_facts import CheckSources, gather_cluster_facts
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -34,11 +34,11 @@ def print_facts(args: argparse.Namespace, host: Host) -> int:
     if args.measure and not args.about_host:
         raise UserError("--measure: needs --host")
     if args.of_definition:
-        from kvmha.admission import definition, same_things
+        from kvmha.actions.admission import definition, same_things
 
         print(same_things.format_answer(host, definition.parse(sys.stdin.read(), "standard input").xml))
     elif args.publish:
-        from kvmha.replication import last_equal
+        from kvmha.actions.replication import last_equal
 
         if not args.dry_run:
             last_equal.note(host)

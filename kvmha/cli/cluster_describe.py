@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import sys
 
-from kvmha.apply.describe_cluster import describe_cluster, write_description
 from kvmha.cli.output import start_report
+from kvmha.features.apply.describe_cluster import describe_cluster, write_description
 from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False

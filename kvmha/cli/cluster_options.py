@@ -6,7 +6,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.gather.cluster_source import ClusterFiles
+    from kvmha.cluster.state.cluster_source import ClusterFiles
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -34,7 +34,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 def chosen_files(args: argparse.Namespace) -> ClusterFiles:
     """Return the files that these options name."""
-    from kvmha.gather.cluster_source import ClusterFiles
+    from kvmha.cluster.state.cluster_source import ClusterFiles
 
     return ClusterFiles(
         cib=args.cib, corosync_conf=args.corosync_conf, description=args.description, definitions=args.definitions

@@ -6,12 +6,12 @@ import functools
 import os
 import sys
 
-from kvmha.apply import cluster_setup, node_join
-from kvmha.apply.apply_steps import ApplyError
-from kvmha.apply.host_preparation import CertificateOptions
+from kvmha.actions.command_frame.frame import operate
 from kvmha.cli import cluster_apply
 from kvmha.cli.output import start_report
-from kvmha.operations.frame import operate
+from kvmha.features.apply import cluster_setup, node_join
+from kvmha.features.apply.apply_steps import ApplyError
+from kvmha.features.apply.host_preparation import CertificateOptions
 from kvmha.remedy import advise, with_remedy
 
 TYPE_CHECKING = False
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable
 
-    from kvmha.apply.apply_description import ApplyOptions
-    from kvmha.apply.cluster_setup import SetupResult
+    from kvmha.features.apply.apply_description import ApplyOptions
+    from kvmha.features.apply.cluster_setup import SetupResult
     from kvmha.host import Host
 
 

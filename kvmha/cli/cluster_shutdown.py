@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import sys
 
+from kvmha.actions.command_frame.frame import record_task
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
-from kvmha.operations.frame import record_task
+from kvmha.features.power import shutdown
+from kvmha.features.power.node_shutdown import NodeShutdown
 from kvmha.policy.formats import format_duration
 from kvmha.policy.shutdown import NOTICE_S, format_waves
-from kvmha.power import shutdown
-from kvmha.power.node_shutdown import NodeShutdown
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import contextlib
 import sys
 
+from kvmha.actions.command_frame.frame import record_task
 from kvmha.alert import power_on
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
-from kvmha.operations.frame import record_task
-from kvmha.power import boot_wait, leftovers
-from kvmha.power.cold_start import ColdStart
+from kvmha.features.power import boot_wait, leftovers
+from kvmha.features.power.cold_start import ColdStart
 from kvmha.record import plain
 
 TYPE_CHECKING = False

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
-from kvmha.watch import failed_migrations, run
+from kvmha.features.reconcile import failed_migrations, run
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -125,7 +125,7 @@ def _values(place: _Place, verb: str, host: Host) -> Iterable[str] | None:
     if kind == "EVENT":
         return _event_words(place.values, read_names(host))
     if kind == "DRILL":
-        from kvmha.drill.catalogue import DRILLS
+        from kvmha.features.drill.catalogue import DRILLS
 
         return [drill.name for drill in DRILLS]
     # A lab has nodes and guests of its own.
@@ -140,7 +140,7 @@ def _names(kind: str, verb: str, names: CibNames) -> Iterable[str]:
 
 def _event_words(words: Iterable[str], names: CibNames) -> Iterable[str]:
     """Return what can follow these words of ``kvmha whatif``: another event, or what the last one is given."""
-    from kvmha.whatif.event_table import EVENTS, THEN
+    from kvmha.cluster.whatif.event_table import EVENTS, THEN
 
     expected: tuple[str, ...] = ()
     for word in words:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 import time
 
-from kvmha.changes.guest_store import ChangeOptions
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_table, start_report
 from kvmha.errors import UserError
-from kvmha.guests.disks import add, grow, move, overview, remove
+from kvmha.features.guests.disks import add, grow, move, overview, remove
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 from kvmha.remedy import advise
@@ -18,7 +18,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.guests.disks.guest_disks import DiskOutcome
+    from kvmha.features.guests.disks.changed_guest import DiskOutcome
     from kvmha.host import Host
 
 MOST_MIB_S = 1 << 20

@@ -6,8 +6,8 @@ import json
 import sys
 
 from kvmha.cli.messages import own_node
-from kvmha.drill import double_run
 from kvmha.errors import UserError
+from kvmha.features.drill import double_run
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
 from kvmha.record import plain
@@ -16,8 +16,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
+    from kvmha.cluster.downtime.drill_records import Breach
     from kvmha.host import Host
-    from kvmha.outages.drill_records import Breach
 
 FOUND_OR_UNKNOWN = 1
 """The exit code if a guest was active twice, or might have been: a node was never reached."""

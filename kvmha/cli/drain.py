@@ -9,16 +9,16 @@ import sys
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.migration.drain import Drain, claim_node, name_other_domains, plan_drain
+from kvmha.features.migration.drain import Drain, claim_node, name_other_domains, plan_drain
 from kvmha.policy.formats import format_count
 from kvmha.record import plain
 from kvmha.remedy import join
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.features.migration.drain import DrainResult, PlannedDrain
     from kvmha.host import Host
-    from kvmha.migration.context import MigrationContext
-    from kvmha.migration.drain import DrainResult, PlannedDrain
 
 
 def handler(args: argparse.Namespace, host: Host) -> int:

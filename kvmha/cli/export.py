@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha.changes.guest_store import query_cluster
+from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.output import start_report
-from kvmha.description import output_folder
-from kvmha.guests import export
+from kvmha.cluster.description import output_folder
+from kvmha.features.guests import export
 from kvmha.tools.kubevirt import manifests
 
 TYPE_CHECKING = False

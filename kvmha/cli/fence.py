@@ -10,11 +10,11 @@ from kvmha.cli.arguments.fence import MAX_COUNT
 from kvmha.cli.drill import report
 from kvmha.cli.drill.run import TerminalOperator, plan_as_json
 from kvmha.cli.messages import own_node
-from kvmha.drill import fence_proof
+from kvmha.cluster.downtime.drill_records import PASSED
+from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError
-from kvmha.gather import fence_trials
+from kvmha.features.drill import fence_proof
 from kvmha.nodes.access import NodeAccess
-from kvmha.outages.drill_records import PASSED
 from kvmha.policy import fencing_proof, level_proofs
 from kvmha.record import plain
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
 
-    from kvmha.facts import Facts
+    from kvmha.cluster.facts import Facts
     from kvmha.host import Host
     from kvmha.policy.fencing_proof import PathProof
     from kvmha.policy.level_proofs import LevelProof

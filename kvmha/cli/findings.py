@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 
-from kvmha import check
+from kvmha.cluster import check
 from kvmha.record import plain
 
 TYPE_CHECKING = False
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from typing import Any
 
-    from kvmha.check import Finding, Report, Rule
+    from kvmha.cluster.check import Finding, Report, Rule
 
 HAS_ERRORS = 1
 """The exit code if there is a finding of the severity error."""

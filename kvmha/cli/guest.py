@@ -8,11 +8,11 @@ import json
 import sys
 import time
 
-from kvmha.admission import safety
-from kvmha.changes.guest_store import query_cluster
+from kvmha.actions.admission import safety
+from kvmha.actions.command_frame import claims, unfinished
+from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.output import print_table
-from kvmha.guests import console, details, load, overview, undo
-from kvmha.operations import claims, unfinished
+from kvmha.features.guests import console, details, load, overview, undo
 from kvmha.policy import run_state
 from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
@@ -22,7 +22,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.guests.overview import GuestOverview
+    from kvmha.features.guests.overview import GuestOverview
     from kvmha.host import Host
     from kvmha.policy.guest_load import GuestLoad
 

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from kvmha.adopt import adopt_steps
-from kvmha.changes.guest_store import ChangeOptions
+from kvmha.actions.guest_config.guest_store import ChangeOptions
+from kvmha.actions.guest_data import running_guest
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
-from kvmha.guest_data import running_guest
-from kvmha.guests import add, power, remove, run_states, take, undo, update_definition
+from kvmha.features.adopt import adopt_steps
+from kvmha.features.guests import add, power, remove, run_states, take, undo, update_definition
 from kvmha.record import plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.changes.addition import Addition
+    from kvmha.actions.guest_config.addition import Addition
     from kvmha.host import Host
 
 FAILED, REFUSED = 1, 2
@@ -112,8 +112,8 @@ def _print_switched(
 
 
 def _rename(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
-    from kvmha.backup.renamed_guest import StoredCopies
-    from kvmha.guests import rename
+    from kvmha.features.backup.renamed_guest import StoredCopies
+    from kvmha.features.guests import rename
 
     renaming = rename.rename_guest(host, args.guest, args.name, options, StoredCopies(host))
     _print_text(report, f"{args.guest}: {'would be ' if args.dry_run else ''}renamed to {args.name}")

@@ -7,7 +7,7 @@ import os
 import sys
 
 from kvmha.errors import UserError
-from kvmha.guests import console, console_holder
+from kvmha.features.guests import console, console_holder
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from kvmha.cli.change_options import make_options
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, print_progress, start_report
-from kvmha.guests import clone, create
+from kvmha.features.guests import clone, create
 from kvmha.record import plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.changes.addition import Addition
+    from kvmha.actions.guest_config.addition import Addition
     from kvmha.host import Host
 
 FAILED = 1

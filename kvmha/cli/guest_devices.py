@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import json
 
-from kvmha.admission import safety
-from kvmha.changes import guest_ports
-from kvmha.changes.guest_store import query_cluster
+from kvmha.actions.admission import safety
+from kvmha.actions.guest_config import guest_ports
+from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
 from kvmha.errors import UserError
-from kvmha.guests import cdrom, details, nic, overview
+from kvmha.features.guests import cdrom, details, nic, overview
 from kvmha.record import plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.guests.details import ShownInterface
+    from kvmha.features.guests.details import ShownInterface
     from kvmha.host import Host
 
 

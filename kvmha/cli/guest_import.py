@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, start_report
-from kvmha.imports.guest_import import ImportOrder, import_guest
+from kvmha.features.imports.guest_import import ImportOrder, import_guest
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
 

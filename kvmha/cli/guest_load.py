@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.guests import load
+from kvmha.features.guests import load
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cli.output import start_report
-from kvmha.guests import pause
+from kvmha.features.guests import pause
 from kvmha.record import plain
 
 TYPE_CHECKING = False

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from kvmha.actions.backup_store import repository, stored_disks
+from kvmha.actions.backup_store.catalog import Catalog
+from kvmha.actions.command_frame.frame import operate
 from kvmha.cli import backup_choice
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
-from kvmha.operations.frame import operate
+from kvmha.features.restore.trial import Trial, plan_trial
 from kvmha.policy import units
 from kvmha.record import plain
-from kvmha.repositories import repository, stored_disks
-from kvmha.repositories.catalog import Catalog
-from kvmha.restore.trial import Trial, plan_trial
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -6,14 +6,14 @@ import functools
 import json
 
 from kvmha import decision_journal
-from kvmha.changes.guest_store import query_cluster
+from kvmha.actions.command_frame.secret_input import read_secret
+from kvmha.actions.guest_config.guest_store import query_cluster
+from kvmha.actions.images import catch_up, inventory, node_copies, sources
+from kvmha.actions.images.add import ImageOrder, add_image
+from kvmha.actions.images.remove import remove_image
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
 from kvmha.errors import UserError
-from kvmha.images import catch_up, inventory, node_copies, sources
-from kvmha.images.add import ImageOrder, add_image
-from kvmha.images.remove import remove_image
-from kvmha.operations.secret_input import read_secret
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 

@@ -7,7 +7,7 @@ import sys
 
 from kvmha.cli import output
 from kvmha.errors import UserError
-from kvmha.incidents import page, store
+from kvmha.features.incidents import page, store
 from kvmha.record import plain
 from kvmha.remedy import advise
 
@@ -15,8 +15,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
+    from kvmha.features.incidents.store import Incident
     from kvmha.host import Host
-    from kvmha.incidents.store import Incident
 
 COLUMNS = ("incident", "when", "what")
 
@@ -45,7 +45,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
 
 
 def _write(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.incidents import writer
+    from kvmha.features.incidents import writer
 
     if args.id or args.html or (args.keep and (args.json or args.dry_run)):
         raise UserError("--write: cannot be used with other options than --json and --dry-run")

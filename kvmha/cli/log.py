@@ -9,8 +9,8 @@ import sys
 import time
 
 from kvmha.cli import output
+from kvmha.cluster.state.guest_log import select_guest_lines
 from kvmha.errors import UserError, no_such
-from kvmha.gather.guest_log import select_guest_lines
 from kvmha.nodes import journals
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names

@@ -36,11 +36,11 @@ def add(subparsers: Any) -> None:
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Print, write or serve the metrics."""
-    from kvmha.metrics import textfile
+    from kvmha.features.metrics import textfile
 
     path = "" if args.textfile is None else textfile.resolve_path(host, args.textfile)
-    from kvmha.metrics.collector_runner import CollectorRunner, make_collectors
-    from kvmha.metrics.samples import TextRenderer
+    from kvmha.features.metrics.collector_runner import CollectorRunner, make_collectors
+    from kvmha.features.metrics.samples import TextRenderer
 
     runner, renderer = CollectorRunner(host, make_collectors(host, args.libvirt)), TextRenderer()
 
@@ -48,7 +48,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         return renderer.render(runner.gather())
 
     if args.serve is not None:
-        from kvmha.metrics import server
+        from kvmha.features.metrics import server
 
         server.serve(host, args.serve, render_metrics, on_ready=lambda url: print(f"serving {url}", flush=True))
     elif path:

@@ -6,30 +6,30 @@ import argparse
 import json
 import sys
 
+from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.replication.storage_report import StorageCheck, check_report_path
 from kvmha.cli.migration_progress import TerminalReporter, format_result
 from kvmha.cli.output import ChangeReport
 from kvmha.cli.preflight import print_prediction, target_of
 from kvmha.cli.storage_report import print_checks
 from kvmha.errors import UserError
-from kvmha.migration import disk_report
-from kvmha.migration.context import MigrationContext
-from kvmha.migration.disk_copy import DiskCopyError, recover_disk_copy
-from kvmha.migration.migrate import plan_migration, predict_planned, recover_failed_move, run_migration
-from kvmha.migration.pacemaker_move import STAYED
-from kvmha.migration.preflight import VERDICTS
-from kvmha.operations.frame import operate
+from kvmha.features.migration import disk_report
+from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.disk_copy import DiskCopyError, recover_disk_copy
+from kvmha.features.migration.migrate import plan_migration, predict_planned, recover_failed_move, run_migration
+from kvmha.features.migration.pacemaker_move import STAYED
+from kvmha.features.migration.preflight import VERDICTS
 from kvmha.policy import migration_devices
 from kvmha.policy.claims import MIGRATE
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 from kvmha.remedy import advise
-from kvmha.replication.storage_report import StorageCheck, check_report_path
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.features.migration.migrate import MigrationResult, PlannedMigration
     from kvmha.host import Host
-    from kvmha.migration.migrate import MigrationResult, PlannedMigration
-    from kvmha.operations.frame import Operation
     from kvmha.policy.migration_prediction import MigrationPrediction
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 import sys
 
-from kvmha.migration import pacemaker_move
-from kvmha.migration.pacemaker_move import MOVED, MOVING
-from kvmha.migration.supervision import Reporter
+from kvmha.features.migration import pacemaker_move
+from kvmha.features.migration.pacemaker_move import MOVED, MOVING
+from kvmha.features.migration.supervision import Reporter
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
     from typing import Any
 
+    from kvmha.features.migration.pacemaker_move import PacemakerMove
     from kvmha.host import Host
-    from kvmha.migration.pacemaker_move import PacemakerMove
     from kvmha.policy.migration_prediction import MigrationPrediction
     from kvmha.tools.libvirt import Progress
 

@@ -92,6 +92,6 @@ def print_progress(line: str) -> None:
 
 def _clear_bar() -> None:
     # The help of a verb loads this module, and shows no progress.
-    from kvmha.operations.progress import clear_bar
+    from kvmha.actions.command_frame.progress import clear_bar
 
     clear_bar()

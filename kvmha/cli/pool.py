@@ -6,12 +6,12 @@ import contextlib
 import json
 import sys
 
+from kvmha.actions.pools import stored_samples
 from kvmha.cli import output
 from kvmha.errors import UserError, no_such
 from kvmha.policy import pool_state
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.protection import WELL
-from kvmha.pools import stored_samples
 from kvmha.record import plain
 
 TYPE_CHECKING = False
@@ -32,11 +32,11 @@ def print_pools(args: argparse.Namespace, host: Host) -> int:
     # The service runs every minute, and mostly ends here, before the rest is imported.
     if args.due and not pool_state.is_due(stored_samples.read_latest(host), now=host.wall_clock()):
         return 0
-    from kvmha.pools import measurement
-    from kvmha.pools.live_pools import open_pools
+    from kvmha.actions.pools import measurement
+    from kvmha.actions.pools.live_pools import open_pools
 
     if args.due:
-        from kvmha.replication import last_equal
+        from kvmha.actions.replication import last_equal
 
         last_equal.note(host)
         measurement.watch_pools(host, _warn)
@@ -68,10 +68,10 @@ def _format_row(state: PoolState) -> tuple[str, ...]:
 
 def prune(args: argparse.Namespace, host: Host) -> int:
     """Delete the disks whose seven days are over, or one now."""
+    from kvmha.actions.command_frame.frame import operate
+    from kvmha.actions.pools.live_pools import open_pools
+    from kvmha.actions.pools.prune import Prune
     from kvmha.cli.messages import check_confirmation, confirm
-    from kvmha.operations.frame import operate
-    from kvmha.pools.live_pools import open_pools
-    from kvmha.pools.prune import Prune
 
     if args.now and args.disk is None:
         raise UserError("--now: no disk given (expected its name, as kvmha disk list shows it)")
@@ -102,8 +102,8 @@ def prune(args: argparse.Namespace, host: Host) -> int:
 
 def repair(args: argparse.Namespace, host: Host) -> int:
     """Give a node the replicas that it lacks."""
-    from kvmha.pools.live_pools import open_pools
-    from kvmha.pools.repair import repair_node
+    from kvmha.actions.pools.live_pools import open_pools
+    from kvmha.actions.pools.repair import repair_node
 
     report = output.start_report(args)
     pools = open_pools(host, report.step)
@@ -119,8 +119,8 @@ def repair(args: argparse.Namespace, host: Host) -> int:
 
 def print_users(_args: argparse.Namespace, host: Host) -> int:
     """Print what names the disks on this node, for the node that prunes."""
-    from kvmha.changes.guest_store import query_cluster
-    from kvmha.pools.disk_users import find_users
+    from kvmha.actions.guest_config.guest_store import query_cluster
+    from kvmha.actions.pools.disk_users import find_users
 
     print(json.dumps(plain(find_users(host, query_cluster(host)))))
     return 0

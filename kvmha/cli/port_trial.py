@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.apply import host_ports
 from kvmha.errors import UserError
+from kvmha.features.apply import host_ports
 
 
 def print_answer(targets: str) -> int:

@@ -7,9 +7,9 @@ import json
 import sys
 
 from kvmha.errors import UserError
-from kvmha.migration import movability
-from kvmha.migration.context import MigrationContext
-from kvmha.migration.preflight import VERDICTS
+from kvmha.features.migration import movability
+from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.preflight import VERDICTS
 from kvmha.policy import migration_devices
 from kvmha.record import plain
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.partitions.quorum import format_verdict, judge_partitions
+from kvmha.cluster.whatif.quorum import format_verdict, judge_partitions
 from kvmha.record import plain
 
 TYPE_CHECKING = False

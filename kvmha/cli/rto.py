@@ -5,15 +5,15 @@ from __future__ import annotations
 import json
 import sys
 
+from kvmha.actions.status import check_table, recovery_limits
+from kvmha.actions.status.cluster_status import gather_status
 from kvmha.cli import cluster_options, output
-from kvmha.outages import outage_history
+from kvmha.cluster.downtime import outage_history
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_seconds
 from kvmha.policy.protection import WELL
 from kvmha.policy.recovery_objectives import BREAKS, KEEPS, NOT_PROMISED, UNKNOWN
 from kvmha.record import plain
-from kvmha.status import check_table, recovery_limits
-from kvmha.status.cluster_status import gather_status
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
+from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, start_report
-from kvmha.operations.frame import operate
+from kvmha.features.site import forget, this_site
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site import TAKEN, list_disks
-from kvmha.site import forget, this_site
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
+    from kvmha.features.site.standby import Standby
     from kvmha.host import Host
-    from kvmha.site.standby import Standby
 
 
 def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby) -> int:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from kvmha.cli.backup_choice import parse_until
 from kvmha.errors import UserError
-from kvmha.site.earlier_point import EarlierPoints
+from kvmha.features.site.earlier_point import EarlierPoints
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
-    from kvmha.site.standby import Standby
+    from kvmha.features.site.standby import Standby
 
 
 def parse_points(args: argparse.Namespace, standby: Standby) -> EarlierPoints:

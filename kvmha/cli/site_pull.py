@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import functools
 
+from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
+from kvmha.features.site import pull_timer, this_site
+from kvmha.features.site.pull_round import FAILED, UPDATED, PullRound
 from kvmha.host import CommandMissing
-from kvmha.operations.frame import operate
 from kvmha.policy.site import format_slow_line
-from kvmha.site import pull_timer, this_site
-from kvmha.site.pull_round import FAILED, UPDATED, PullRound
 from kvmha.tools.systemd import background
 
 TYPE_CHECKING = False
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable, Iterable
 
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.features.site.pull_round import PullOutcome
     from kvmha.host import Host
-    from kvmha.operations.frame import Operation
-    from kvmha.site.pull_round import PullOutcome
 
 
 def _run(
@@ -46,8 +46,8 @@ def _run(
 
 def _copy_home(args: argparse.Namespace, host: Host, report: ChangeReport) -> int | None:
     """At the home, copy the backups of the guests that are away; None if there are no such guests."""
-    from kvmha.site import home_copies
-    from kvmha.site.home_cluster import open_home
+    from kvmha.features.site import home_copies
+    from kvmha.features.site.home_cluster import open_home
 
     try:
         cluster = open_home(host, report.step)

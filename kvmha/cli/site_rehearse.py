@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import os
 
+from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.cli.output import start_report
 from kvmha.cli.site_points import parse_points
+from kvmha.cluster.html.report_file import write_report
 from kvmha.errors import UserError
-from kvmha.operations.frame import UnfinishedError
-from kvmha.pages.report_file import write_report
+from kvmha.features.site import rehearsal_page
+from kvmha.features.site.rehearsal_run import rehearse
+from kvmha.features.site.this_site import open_standby
 from kvmha.remedy import advise, with_remedy
-from kvmha.site import rehearsal_page
-from kvmha.site.rehearsal_run import rehearse
-from kvmha.site.this_site import open_standby
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 
+from kvmha.actions.status.second_site import gather_site
 from kvmha.cli import output
 from kvmha.policy import site_status
 from kvmha.policy.protection import WELL
 from kvmha.policy.site import format_loss
 from kvmha.record import plain
-from kvmha.status.second_site import gather_site
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable, Iterator, Sequence
 
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.features.site.lost import LostSwitch
     from kvmha.host import Host
-    from kvmha.operations.frame import Operation
-    from kvmha.site.lost import LostSwitch
 
 LONGEST_WAIT_S = 86_400
 
@@ -43,16 +43,16 @@ def _start(args: argparse.Namespace) -> ChangeReport:
 def switch_guests(args: argparse.Namespace, host: Host) -> int:
     """Have guests run at this site."""
     from kvmha.cli.site_points import parse_points
-    from kvmha.site import switch
-    from kvmha.site.link import link_to_home
-    from kvmha.site.this_site import open_standby
+    from kvmha.features.site import switch
+    from kvmha.features.site.link import link_to_home
+    from kvmha.features.site.this_site import open_standby
 
     report = _start(args)
     standby = open_standby(host, report.step)
     link, points = link_to_home(standby), parse_points(args, standby)
     with _operate(args, host, "site switch") as operation:
         if args.lost:
-            from kvmha.site.lost import LostSwitch
+            from kvmha.features.site.lost import LostSwitch
 
             plan = LostSwitch(standby, link, args.guests, points)
             return operation.end(_switch_lost(args, operation, report, standby.name, link.other, plan))
@@ -65,7 +65,7 @@ def switch_guests(args: argparse.Namespace, host: Host) -> int:
 @contextlib.contextmanager
 def _operate(args: argparse.Namespace, host: Host, verb: str) -> Iterator[Operation]:
     """Be the frame; each guest is claimed for the time of its own move."""
-    from kvmha.operations.frame import operate
+    from kvmha.actions.command_frame.frame import operate
 
     with operate(host, verb, details="--lost" * args.lost, is_dry_run=args.dry_run) as operation:
         operation.name_guests(*args.guests)
@@ -74,9 +74,9 @@ def _operate(args: argparse.Namespace, host: Host, verb: str) -> Iterator[Operat
 
 def return_guests(args: argparse.Namespace, host: Host) -> int:
     """Have guests run at their home again."""
-    from kvmha.site import way_back
-    from kvmha.site.link import link_to_home
-    from kvmha.site.this_site import open_standby
+    from kvmha.features.site import way_back
+    from kvmha.features.site.link import link_to_home
+    from kvmha.features.site.this_site import open_standby
 
     report = _start(args)
     if args.lost and args.keep == STANDBY:
@@ -99,7 +99,7 @@ def _move_each(
     remedy: Callable[[str], str],
 ) -> int:  # fmt: skip
     """Move guests one after the other, until one does not answer."""
-    from kvmha.site.arrival import describe_failure
+    from kvmha.features.site.arrival import describe_failure
 
     results: list[Arrival] = []
     for guest in guests:
@@ -151,8 +151,8 @@ def _switch_lost(
 
 
 def _reclaim(args: argparse.Namespace, host: Host, operation: Operation, report: ChangeReport) -> int:
-    from kvmha.site import reclaim
-    from kvmha.site.home_cluster import open_home
+    from kvmha.features.site import reclaim
+    from kvmha.features.site.home_cluster import open_home
 
     cluster = open_home(host, report.step)
     if args.confirm is not None:
@@ -205,7 +205,7 @@ def _finish(report: ChangeReport, results: Sequence[Arrival], **more: object) ->
 
 def watch_standby(args: argparse.Namespace, host: Host) -> int:
     """Ask the standby what it has taken, and stop that here."""
-    from kvmha.site import watch
+    from kvmha.features.site import watch
 
     report = start_report(args)
     with Interruptible():
@@ -219,7 +219,7 @@ def watch_standby(args: argparse.Namespace, host: Host) -> int:
 
 def answer_other(args: argparse.Namespace, host: Host) -> int:
     """Answer a request of the other site, in lines of JSON."""
-    from kvmha.site import answer
+    from kvmha.features.site import answer
 
     output = answer.Output(host)
     request = args.request or answer.parse_forced(os.environ.get("SSH_ORIGINAL_COMMAND", ""))

@@ -11,25 +11,25 @@ from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.change_options import make_options
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import start_report
+from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
-from kvmha.gather import cluster_source
+from kvmha.features.snapshots import new_snapshot, snapshot_records, snapshot_restore
+from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, find_node
+from kvmha.features.snapshots.snapshot_timer import SnapshotTimer
 from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import MANUAL
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
-from kvmha.snapshots import new_snapshot, snapshot_records, snapshot_restore
-from kvmha.snapshots.cluster_snapshots import ClusterSnapshots, find_node
-from kvmha.snapshots.snapshot_timer import SnapshotTimer
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Sequence
 
-    from kvmha.guest_data.snapshot_create import NewSnapshot
+    from kvmha.actions.guest_data.snapshot_create import NewSnapshot
+    from kvmha.features.snapshots.cluster_snapshots import ListedSnapshot
     from kvmha.host import Host
     from kvmha.policy.disk_snapshots import DiskSnapshot
-    from kvmha.snapshots.cluster_snapshots import ListedSnapshot
 
 FAILED = 1
 

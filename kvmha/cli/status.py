@@ -7,11 +7,11 @@ import json
 import sys
 import time
 
+from kvmha.actions.status.cluster_status import gather_status, watch_status
+from kvmha.actions.status.status_feed import StatusFeed, format_status
 from kvmha.cli import cluster_options
 from kvmha.errors import UserError
 from kvmha.policy.protection import WELL
-from kvmha.status.cluster_status import gather_status, watch_status
-from kvmha.status.status_feed import StatusFeed, format_status
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -64,8 +64,8 @@ def _feed(args: argparse.Namespace, host: Host) -> int:
 
 def _write_page(args: argparse.Namespace, host: Host) -> int:
     """Write the status as a page for a browser, to a file or to standard output."""
-    from kvmha.outages import outage_history
-    from kvmha.status import status_page
+    from kvmha.actions.status import status_page
+    from kvmha.cluster.downtime import outage_history
 
     def read_outages(snapshot: ClusterSnapshot) -> tuple[MeasuredRecovery, ...]:
         measured, silent = outage_history.gather_cluster_outages(host, snapshot)

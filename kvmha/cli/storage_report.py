@@ -6,7 +6,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from kvmha.replication.storage_report import StorageCheck
+    from kvmha.actions.replication.storage_report import StorageCheck
 
 
 def print_checks(checks: Sequence[StorageCheck]) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from kvmha.cli import cluster_options
 from kvmha.cli.output import start_report
+from kvmha.cluster.whatif import survivor
 from kvmha.errors import UserError
-from kvmha.partitions import survivor
 from kvmha.policy.survivor import CHANGE, KEEP
 from kvmha.record import plain
 

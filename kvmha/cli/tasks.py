@@ -6,10 +6,10 @@ import json
 import sys
 import time
 
+from kvmha.actions.command_frame import cluster_tasks, tasks
 from kvmha.cli.output import print_table
 from kvmha.errors import UserError
 from kvmha.nodes.access import NodeAccess
-from kvmha.operations import cluster_tasks, tasks
 from kvmha.policy.formats import format_duration
 from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain

@@ -5,8 +5,8 @@ from __future__ import annotations
 import argparse
 
 from kvmha.cli.output import start_report
-from kvmha.migration.context import MigrationContext
-from kvmha.migration.drain import undrain
+from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.drain import undrain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

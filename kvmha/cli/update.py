@@ -6,12 +6,12 @@ import json
 
 from kvmha.cli import output
 from kvmha.cli.update_lines import plan_lines, status_lines
+from kvmha.cluster.html.report_file import write_report
+from kvmha.features.update import handover, node_membership, report_page
+from kvmha.features.update import plan as update_plan
 from kvmha.nodes.access import NodeAccess
-from kvmha.pages.report_file import write_report
 from kvmha.policy.update_run import STOPPED
 from kvmha.record import plain
-from kvmha.update import handover, node_membership, report_page
-from kvmha.update import plan as update_plan
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

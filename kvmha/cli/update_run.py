@@ -9,15 +9,15 @@ from functools import partial
 from kvmha.cli import output
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.update_lines import difference_lines, plan_lines, status_lines
-from kvmha.update import rolling_update
-from kvmha.update.rolling_update import RollingUpdate, UpdateRequest
+from kvmha.features.update import rolling_update
+from kvmha.features.update.rolling_update import RollingUpdate, UpdateRequest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
+    from kvmha.features.update.rolling_update import UpdateResult
     from kvmha.host import Host
-    from kvmha.update.rolling_update import UpdateResult
 
 
 def run_update(args: argparse.Namespace, host: Host) -> int:

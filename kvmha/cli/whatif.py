@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from kvmha.cli import cluster_options, output
+from kvmha.cluster.whatif import prediction, report, timeline_svg
 from kvmha.record import plain
-from kvmha.whatif import prediction, report, timeline_svg
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ import contextlib
 import json
 import socket
 
+from kvmha.cluster.downtime.write_check import LINES, Writers, WriteService
 from kvmha.lab.guest import parse_answer
 from kvmha.lab.guest_service import PORT
 from kvmha.lab.plan import LabError
 from kvmha.lab.process_watch import ProcessWatch
-from kvmha.outages.write_check import LINES, Writers, WriteService
 from kvmha.policy.blackout import Blackout, GuestTimes
 from kvmha.remedy import advise
 from kvmha.tools.network import netns

@@ -7,8 +7,8 @@ import functools
 import io
 import tarfile
 
-from kvmha.description import cluster_yaml, render
-from kvmha.description.resource_ids import fence_device_id
+from kvmha.cluster.description import cluster_yaml, render
+from kvmha.cluster.description.resource_ids import fence_device_id
 from kvmha.host import CommandTimeout
 from kvmha.lab import bmc, command_output, nfs, redfish, root_ssh, uml, uml_cluster_setup, vagrant
 from kvmha.lab.guest import CONFIG_FOLDER

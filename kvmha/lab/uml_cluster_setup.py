@@ -16,7 +16,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from kvmha.description.fields import ClusterDescription
+    from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.lab.image import Progress
     from kvmha.lab.lab import Lab
 

@@ -1,4 +1,7 @@
-"""Decisions: pure functions from values to values, without I/O and without a clock."""
+"""Decisions: pure functions from values to values, without I/O and without a clock.
+
+Users import this library, and stored decisions name its records. So no name here ever goes away.
+"""
 
 import sys
 

@@ -3,7 +3,7 @@
 Invariant: a level counts only if each of its devices works, and a fencing takes the time of every level that fails
 before it. The rules are those of pacemaker-fenced 2.1.5 to 3.0.2 (fenced_remote.c).
 
-``list_levels`` reads them from a snapshot, ``kvmha.facts.fence_levels.list_levels`` from a configuration.
+``list_levels`` reads them from a snapshot, ``kvmha.cluster.facts.fence_levels.list_levels`` from a configuration.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The agents: for each a table and its actions. What only some actions need is imported in those actions."""
+"""The agents VirtualDomain, DRBD and FloatingIP, with the handlers that DRBD and libvirt start.
+
+Each has a table of parameters and a module for each action. What only some actions need is imported in those.
+"""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 
-from kvmha.metrics.table import BY_NAME, HISTOGRAM
+from kvmha.features.metrics.table import BY_NAME, HISTOGRAM
 from kvmha.record import Record
 
 TYPE_CHECKING = False

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kvmha.description.fields import CLUSTER
+from kvmha.cluster.description.fields import CLUSTER
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from kvmha.description.yaml_reader import Field
+    from kvmha.cluster.description.yaml_reader import Field
 
 SHAPES = {"values": "list", "records": "list of groups", "fields": "group", "options": "names and values"}
 

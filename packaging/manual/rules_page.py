@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kvmha.check import RULES
+from kvmha.cluster.check import RULES
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from kvmha.check import Rule
+    from kvmha.cluster.check import Rule
 
 TITLES = {
     "membership": "The ring and its links",

@@ -8,11 +8,11 @@ from pathlib import Path
 from types import SimpleNamespace
 from xml.etree import ElementTree
 
-from kvmha.description.fields import Pool
+from kvmha.actions.pools.folder_storage import FolderStorage
+from kvmha.actions.pools.rbd_storage import RbdStorage
+from kvmha.cluster.description.fields import Pool
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.pools import READY, PoolDisk
-from kvmha.pools.folder_storage import FolderStorage
-from kvmha.pools.rbd_storage import RbdStorage
 from tests import private_libvirt
 from tests.backups.guest import MIB
 from tests.private_ceph import running_ceph

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha import alert, system_log
-from kvmha.backup import proof_schedule
-from kvmha.gather import cluster_source
+from kvmha.cluster.state import cluster_source
+from kvmha.features.backup import proof_schedule
 from tests import backup_workplace, private_libvirt
 from tests.backups.guest import Guest
 from tests.zoo.one_node import one_node

@@ -14,9 +14,9 @@ from xml.etree import ElementTree
 
 from lxml import etree
 
-from kvmha.description import stored_description
+from kvmha.actions.backup_store import cluster_records
+from kvmha.cluster.description import stored_description
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.repositories import cluster_records
 from tests import private_libvirt
 from tests.backup_workplace import Workplace
 from tests.zoo.animals import FOLDER

@@ -11,11 +11,11 @@ import time
 import uuid as uuids
 from pathlib import Path
 
-from kvmha.guest_data.guest_view import DiskView, GuestView
+from kvmha.actions.backup_store.store import store_view
+from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
 from kvmha.lab import image, initramfs
-from kvmha.repositories.store import store_view
 from tests.contract.test_backup_proof import LEASE, WRITER
 
 DISK_MIB, SYSTEM_MIB = 64, 48

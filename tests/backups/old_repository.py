@@ -7,7 +7,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from kvmha.backup import run
+from kvmha.features.backup import run
 from kvmha.policy.backup_plan import BackupSettings
 from tests import private_libvirt
 from tests.backup_workplace import Workplace

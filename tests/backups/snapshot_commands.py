@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 
-from kvmha.gather import cluster_source
+from kvmha.cluster.state import cluster_source
 from kvmha.tools.pacemaker.cib import kept_stopped
 
 

@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from kvmha.repositories import store
+from kvmha.actions.backup_store import store
 from tests.backups.guest import DAY, MIB, format_of
 from tests.zoo.animals import FOLDER
 

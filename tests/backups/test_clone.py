@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.description import stored_description
+from kvmha.cluster.description import stored_description
 from kvmha.host import Host
 from tests import private_libvirt
 from tests.backups import ceph_pool
@@ -39,9 +39,9 @@ def template(node):
     node.write(f"{FOLDER}/web1.xml", private_libvirt.DOMAIN.format(name="web1", uuid="", disks=disk))
     with ceph_pool.ceph_of(node), pytest.MonkeyPatch.context() as patch:
         # The first disk of Ceph is refused while a node is away, as n2 always is.
-        patch.setattr("kvmha.pools.storage.PoolStorage.nodes", ("n1",))
+        patch.setattr("kvmha.actions.pools.storage.PoolStorage.nodes", ("n1",))
         # This Ceph has no manager, which would tell that.
-        patch.setattr("kvmha.pools.rbd_storage.RbdStorage.query_use", lambda _self: ())
+        patch.setattr("kvmha.actions.pools.rbd_storage.RbdStorage.query_use", lambda _self: ())
         kvmha(node, f"add {FOLDER}/web1.xml")
         kvmha(node, "clone web1 web2 --keep-identity")
         yield "web2"

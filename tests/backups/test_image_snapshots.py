@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.description import stored_description
+from kvmha.cluster.description import stored_description
 from tests.backups.guest import MIB
 from tests.backups.snapshot_commands import SnapshotCommands
 from tests.zoo.animals import FOLDER

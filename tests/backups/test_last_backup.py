@@ -12,13 +12,13 @@ import uuid
 import pytest
 
 from kvmha import system_log
-from kvmha.backup import last_backup, machine_backup, node_work, run
-from kvmha.backup.leaving_guest import LeavingGuest
-from kvmha.description import stored_description
+from kvmha.actions.backup_store import cluster_records, store
+from kvmha.actions.backup_store.stored_guest import read_stored_guest
+from kvmha.cluster.description import stored_description
 from kvmha.errors import UserError
+from kvmha.features.backup import last_backup, machine_backup, node_work, run
+from kvmha.features.backup.leaving_guest import LeavingGuest
 from kvmha.host import CommandError
-from kvmha.repositories import cluster_records, store
-from kvmha.repositories.stored_guest import read_stored_guest
 from kvmha.tools.pacemaker.cib import kept_stopped
 from tests import private_libvirt
 from tests.backup_workplace import Workplace
@@ -45,7 +45,7 @@ class Home:
         node.pacemaker, self.restic = Pacemaker(), Workplace(node.folder).restic
         node.write("/etc/corosync/authkey", os.urandom(16))
         self.settings, self.disks = cluster_records.read_known(node).settings, {}
-        monkeypatch.setattr("kvmha.gather.cluster_source.gather_live_snapshot", self._snapshot)
+        monkeypatch.setattr("kvmha.cluster.state.cluster_source.gather_live_snapshot", self._snapshot)
         monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: self.journal.append(text))
         self.changes = {"stop_timeout_s": 120.0}
         """What the played cluster says of the guest."""

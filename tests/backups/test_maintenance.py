@@ -9,7 +9,7 @@ import shutil
 
 import pytest
 
-from kvmha.backup import maintenance
+from kvmha.features.backup import maintenance
 from kvmha.host import Host
 from tests.backups.guest import DAY, MIB
 from tests.conftest import CHECKOUT

@@ -11,10 +11,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 from kvmha import system_log
-from kvmha.backup import removal
+from kvmha.actions.backup_store.repository import refuse_unwritable
+from kvmha.actions.backup_store.stored_disks import restore_disk
+from kvmha.features.backup import removal
 from kvmha.host import CommandTimeout
-from kvmha.repositories.repository import refuse_unwritable
-from kvmha.repositories.stored_disks import restore_disk
 from kvmha.tools.restic import RepositoryDamagedError, RepositoryLockedError, Restic, ResticError
 from kvmha.tools.restic.process import WATCH_INTERVAL
 from tests.backup_workplace import MIB, Workplace, missing_parts

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from kvmha.backup.renamed_guest import StoredCopies
+from kvmha.actions.backup_store import catalog, cluster_records, repository
 from kvmha.errors import UserError
+from kvmha.features.backup.renamed_guest import StoredCopies
 from kvmha.policy import backup_records
-from kvmha.repositories import catalog, cluster_records, repository
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.zoo.animals import FOLDER
 

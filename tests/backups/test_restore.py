@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.repositories import stored_pieces
+from kvmha.actions.backup_store import stored_pieces
 from tests.backups.guest import DAY, MIB, UUID
 from tests.conftest import CHECKOUT
 from tests.zoo.animals import FOLDER
@@ -166,7 +166,7 @@ def test_backups_of_the_format_before_are_restored_proven_and_gone_on_from(old_g
     assert guest.restored() == then != guest.restored(f"--id {first['id']}")
     assert run_recipe(guest, second) == 0
     guest.sh("qemu-img compare -F raw a.qcow2 web1/vda.img")
-    monkeypatch.setattr("kvmha.copies.copy_boot.STEADY_S", 1.0)
+    monkeypatch.setattr("kvmha.actions.sandbox.copy_boot.STEADY_S", 1.0)
     assert f"booted from backup {second['id']}" in guest.kvmha("prove web1")
     guest.io("vdb", "write -P 9 0 16M")
     guest.kvmha(IN_PLACE)

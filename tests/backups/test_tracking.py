@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.backup import change_tracking
+from kvmha.features.backup import change_tracking
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.restic import Restic
 from tests.backups.guest import DAY

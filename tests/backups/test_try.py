@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.backup import node_work
-from kvmha.copies import copy_boot
+from kvmha.actions.sandbox import copy_boot
+from kvmha.features.backup import node_work
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_memory
 from tests.backups.linux_guests import SYSTEM_MIB, after_answer_of, back_up, find_leftovers, in_background, wait_until

@@ -20,11 +20,11 @@ from pathlib import Path
 from rich.console import Console
 from rich.table import Table
 
-from kvmha.backup.backup_job import Base, open_running_view
+from kvmha.actions.backup_store.store import store_view
 from kvmha.errors import UserError
+from kvmha.features.backup.backup_job import Base, open_running_view
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record, plain
-from kvmha.repositories.store import store_view
 from tests import private_libvirt
 from tests.backup_workplace import MIB, Workplace, missing_parts
 from tests.bench import backup_latency, backup_scale, bench_runner

@@ -15,10 +15,10 @@ import time
 import uuid as uuids
 from pathlib import Path
 
-from kvmha.backup.backup_job import Base, open_running_view
+from kvmha.actions.backup_store.store import store_view
+from kvmha.features.backup.backup_job import Base, open_running_view
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.repositories.store import store_view
 from tests import private_libvirt
 from tests.backup_workplace import MIB, Workplace
 

@@ -21,20 +21,20 @@ from rich.console import Console
 from rich.table import Table
 
 from kvmha import decision_journal
-from kvmha.admission import room_check
-from kvmha.admission.author import find_author
-from kvmha.apply import apply_plan, described
+from kvmha.actions.admission import room_check
+from kvmha.actions.admission.author import find_author
 from kvmha.cli.lab_progress import progress_printer
-from kvmha.description import cluster_yaml
-from kvmha.facts import facts_from_files
-from kvmha.gather import cluster as gather
+from kvmha.cluster.description import cluster_yaml
+from kvmha.cluster.facts import facts_from_files
+from kvmha.cluster.state import cluster as gather
+from kvmha.cluster.whatif.simulation import Simulation
+from kvmha.features.apply import apply_plan, described_definitions
 from kvmha.policy import placement
 from kvmha.policy.placement import admission
 from kvmha.record import Record, plain
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import difference, simulated_events
-from kvmha.whatif.simulation import Simulation
 from tests import pacemaker
 
 TYPE_CHECKING = False
@@ -247,7 +247,7 @@ def measure_diff(host: Stopwatch, guests: int, folder: Path) -> float:
 
     def compare() -> None:
         wanted = cluster_yaml.parse_complete(host, text, path)
-        definitions = described.read_definitions(host, wanted, path, find_author(host))
+        definitions = described_definitions.read_definitions(host, wanted, path, find_author(host))
         rendered = apply_plan.render_wanted(wanted).cib()
         difference.compare(rendered, rendered, definitions=definitions)
 

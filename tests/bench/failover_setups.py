@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 import uuid
 
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.lab import bmc, cluster_setup
 from kvmha.lab.guest import CONFIG_FOLDER
 from kvmha.lab.plan import LabError

@@ -6,7 +6,7 @@ import hashlib
 
 import pytest
 
-from kvmha.adopt import adopt_plan
+from kvmha.features.adopt import adopt_plan
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, crm_simulate
 

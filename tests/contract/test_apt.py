@@ -8,11 +8,11 @@ import threading
 
 import pytest
 
-from kvmha.check.hosts.machine import LEAVE_OUT
+from kvmha.cluster.check.hosts.machine import LEAVE_OUT
 from kvmha.errors import UserError
+from kvmha.features.update import node_packages
 from kvmha.host import Host
 from kvmha.tools.packages import apt, unattended_upgrades
-from kvmha.update import node_packages
 
 OFFERED = "Filename: ./a.deb\nSize: 1\nSHA256: " + 64 * "0" + "\n"
 INSTALLED = "Status: install ok installed\n"

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup.backup_job import Base, open_running_view
-from kvmha.guest_data.guest_view import ViewError, ViewInterruptedError
+from kvmha.actions.guest_data.guest_view import ViewError, ViewInterruptedError
+from kvmha.features.backup.backup_job import Base, open_running_view
 from kvmha.host import Host
 from kvmha.resources.virtual_domain.domain_jobs import clear_jobs
 from kvmha.tools.libvirt import Libvirt, backup

@@ -12,17 +12,17 @@ import time
 
 import pytest
 
-from kvmha.backup import proof
-from kvmha.copies import copy_boot
-from kvmha.gather import cluster_source
-from kvmha.guest_data.guest_view import DiskView, GuestView
+from kvmha.actions.backup_store.store import store_view
+from kvmha.actions.guest_data.guest_view import DiskView, GuestView
+from kvmha.actions.sandbox import copy_boot
+from kvmha.cluster.state import cluster_source
+from kvmha.features.backup import proof
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
 from kvmha.lab import image, initramfs
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.repositories.store import store_view
 from kvmha.tools.libvirt import Libvirt
 from kvmha.tools.network import dnsmasq, netns
 from kvmha.tools.qemu import qemu_memory
@@ -107,7 +107,7 @@ def libvirt(tmp_path_factory):
 def place(libvirt, tmp_path, monkeypatch):
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr("kvmha.copies.copy_watch.own_name", lambda _host: "n1")
+    monkeypatch.setattr("kvmha.actions.sandbox.copy_watch.own_name", lambda _host: "n1")
     workplace = Workplace(tmp_path)
     workplace.host = NodeOfLibvirt(libvirt)
     return workplace

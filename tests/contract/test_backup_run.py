@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.backup import run
-from kvmha.gather import cluster_source
-from kvmha.guest_data.guest_view import ViewInterruptedError
+from kvmha.actions.backup_store.catalog import find_backups
+from kvmha.actions.backup_store.repository import open_repository
+from kvmha.actions.backup_store.stored_disks import restore_disk
+from kvmha.actions.backup_store.stored_pieces import read_files
+from kvmha.actions.guest_data.guest_view import ViewInterruptedError
+from kvmha.cluster.state import cluster_source
+from kvmha.features.backup import run
 from kvmha.host import Completed, Host
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
-from kvmha.repositories.catalog import find_backups
-from kvmha.repositories.repository import open_repository
-from kvmha.repositories.stored_disks import restore_disk
-from kvmha.repositories.stored_pieces import read_files
 from tests import private_libvirt
 
 for module in ("nbd", "pyfuse3"):

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from kvmha import check
+from kvmha.cluster import check
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib as cib_tools
 from kvmha.tools.pacemaker import crm_simulate
@@ -29,10 +29,10 @@ from tests.contract.test_layouts import (
     report_nodes,
     settled,
 )
-from tests.unit.check import breaks_fencing, breaks_ring, breaks_rooms, breaks_workload, examples
-from tests.unit.check.breaks_fencing import option, prop
-from tests.unit.check.breaks_workload import cib, monitor
-from tests.unit.check.examples import Change
+from tests.unit.cluster.check import breaks_fencing, breaks_ring, breaks_rooms, breaks_workload, examples
+from tests.unit.cluster.check.breaks_fencing import option, prop
+from tests.unit.cluster.check.breaks_workload import cib, monitor
+from tests.unit.cluster.check.examples import Change
 
 HOST = Host()
 BREAKS = {**breaks_ring.BREAKS, **breaks_fencing.BREAKS, **breaks_workload.BREAKS}
@@ -155,7 +155,7 @@ def test_no_rule_has_a_command_that_is_not_run_here(checkout):
         for step in each.by_hand
     ]
     unknown = []
-    for path in sorted((checkout / "kvmha/check").glob("*.py")):
+    for path in sorted((checkout / "kvmha/cluster/check").glob("*.py")):
         for node in ast.walk(ast.parse(path.read_text())):
             pattern = shape(node)
             if pattern.startswith("pcs") and not any(re.match(pattern, command) for command in (*run, *by_hand)):

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.errors import UserError
+from kvmha.features.update.node_packages import query_installed, query_left_out, query_updates
 from kvmha.host import Completed, Host
 from kvmha.tools.packages import apt, dnf, zypper
-from kvmha.update.node_packages import query_installed, query_left_out, query_updates
 
 pytestmark = pytest.mark.skipif(
     not all(map(shutil.which, ("dnf", "zypper", "rpmbuild", "createrepo_c"))),

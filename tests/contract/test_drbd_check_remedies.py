@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.host import Host
 from tests.contract.test_node_files import need, need_root
-from tests.unit.check.test_drbd_configuration import (
+from tests.unit.cluster.check.test_drbd_configuration import (
     FENCED,
     NUMBERS,
     POOR,

@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from kvmha.drill import faults
+from kvmha.features.drill import faults
 from kvmha.host import Host
 from tests.contract.namespaces import PYTHON, Machine, Switch
-from tests.unit.drill.faults.test_node_fault import Node, fault, furnish
+from tests.unit.features.drill.faults.test_node_fault import Node, fault, furnish
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or Host().which("nft") is None, reason="needs root and nft(8) for machines of its own"

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from kvmha.drill.faults import load, storage
+from kvmha.features.drill.faults import load, storage
 from kvmha.host import Host
 
 HOST = Host()

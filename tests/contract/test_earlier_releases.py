@@ -9,15 +9,15 @@ import sys
 
 import pytest
 
-from kvmha.apply.parameter_meaning import TABLES, is_same_parameter
-from kvmha.description import cluster_yaml, primary_role, render
+from kvmha.cluster.description import cluster_yaml, primary_role, render
+from kvmha.features.apply.parameter_meaning import TABLES, is_same_parameter
 from kvmha.host import Host
 from kvmha.policy.node_facts import format_node_facts
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from kvmha.tools.pacemaker.cib.configuration_items import RESOURCE
-from tests.unit.check import examples
-from tests.unit.check.hosts import healthy
+from tests.unit.cluster.check import examples
+from tests.unit.cluster.check.hosts import healthy
 
 RELEASES = ("d10af15", "064374f5", "29fb8672")
 

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, crm_simulate, crm_verify
 from kvmha.tools.pacemaker.cib import fence_delay

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from kvmha.changes.resource_change import ResourceChange
-from kvmha.description import cluster_yaml, render
+from kvmha.actions.guest_config.resource_change import ResourceChange
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference, editor, guest_order, merge, shutdown_hold

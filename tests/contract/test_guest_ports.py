@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from kvmha.gather.node_bridges import gather_bridges
+from kvmha.cluster.state.node_bridges import gather_bridges
 from kvmha.host import Host
 from kvmha.policy import vlan_bridges
 from kvmha.policy.guest import GuestIdentity

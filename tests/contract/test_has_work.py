@@ -9,14 +9,14 @@ import time
 
 import pytest
 
+from kvmha.actions.pools import stored_samples
 from kvmha.alert import channels, power_on, transient_standby
-from kvmha.apply.apply_plan import EMPTY_CIB
-from kvmha.description import stored_description
+from kvmha.cluster.description import stored_description
+from kvmha.features.apply.apply_plan import EMPTY_CIB
 from kvmha.host import Host
 from kvmha.policy import backup_records, disk_snapshots, pool_state
 from kvmha.policy.guest import NO_ROOM_MARK
 from kvmha.policy.pool_state import PoolProblem, PoolSample
-from kvmha.pools import stored_samples
 from kvmha.tools.pacemaker import cib, first_cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, shutdown_hold, ups_drain
 from kvmha.tools.systemd import timer_rest

@@ -6,7 +6,7 @@ import copy
 
 import pytest
 
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import difference, editor, merge, resource_name
 from tests.contract.test_aborted_migrations import KEY, last, of

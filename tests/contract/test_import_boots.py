@@ -16,7 +16,7 @@ from tests.foreign_guests import CONF, OVF, VIRTUALBOX, to_vmdk
 from tests.zoo.conftest import node  # noqa: F401
 
 slow = pytest.mark.slow(
-    rare="tests/unit/imports/test_boot.py has the choice; an ordinary test boots each firmware once"
+    rare="tests/unit/features/imports/test_boot.py has the choice; an ordinary test boots each firmware once"
 )
 
 LIMIT_S = 180

@@ -6,11 +6,11 @@ import subprocess
 
 import pytest
 
+from kvmha.actions.pools.disk_element import make_disk_element
+from kvmha.features.imports import imported_disks, node_fit
 from kvmha.host import Host
-from kvmha.imports import imported_disks, node_fit
 from kvmha.policy.foreign_machine import connect_cards
 from kvmha.policy.vmware_devices import AS_IS, VIRTIO, choose_devices
-from kvmha.pools.disk_element import make_disk_element
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.vmware import vmx
 from tests import boot_disks
@@ -21,7 +21,7 @@ from tests.private_libvirt import PrivateLibvirt
 NETWORK = "ip link set lo up; ip link add br0 up type bridge; ip address add 10.77.0.1/24 dev br0"
 
 
-@pytest.mark.slow(rare="it boots an appliance; tests/unit/imports has virt-v2v's words")
+@pytest.mark.slow(rare="it boots an appliance; tests/unit/features/imports has virt-v2v's words")
 @pytest.mark.timeout(3600)
 def test_a_system_that_is_not_known_stays_as_it_is(tmp_path, monkeypatch):
     monkeypatch.setenv("LIBGUESTFS_BACKEND_SETTINGS", "force_tcg")

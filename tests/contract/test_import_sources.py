@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
+from kvmha.features.imports import source_disks, source_files, sources
 from kvmha.host import Host
-from kvmha.imports import source_disks, source_files, sources
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.storage import copier
 from kvmha.tools.proxmox import commands, firmware_volumes

@@ -12,15 +12,15 @@ import json
 import pytest
 from lxml import etree
 
-from kvmha import check
+from kvmha.actions.status import check_table
 from kvmha.cli.main import main
-from kvmha.facts import facts_from_files
-from kvmha.gather.cluster import gather_snapshot
-from kvmha.gather.constraint_trial import with_scheduler
+from kvmha.cluster import check
+from kvmha.cluster.facts import facts_from_files
+from kvmha.cluster.state.cluster import gather_snapshot
+from kvmha.cluster.state.constraint_trial import with_scheduler
 from kvmha.host import Host
 from kvmha.policy import protection
 from kvmha.policy.node_facts import GuestDefinition, NodeFacts
-from kvmha.status import check_table
 from kvmha.tools.pacemaker import cib as cib_tools
 from kvmha.tools.pacemaker import crm_simulate
 from tests import layouts

@@ -13,7 +13,7 @@ from tests import silent_file_system
 
 LOOK = """\
 import json, sys
-from kvmha.gather.host_storage import gather_guest_disks, read_definitions
+from kvmha.cluster.state.host_storage import gather_guest_disks, read_definitions
 from kvmha.host import Host
 from kvmha.record import plain
 host = Host()

@@ -13,9 +13,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.apply import new_thin_pools
-from kvmha.apply.apply_steps import ApplyError
-from kvmha.description.fields import Pool
+from kvmha.cluster.description.fields import Pool
+from kvmha.features.apply import new_thin_pools
+from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.host import Host
 
 pytestmark = pytest.mark.system

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.apply import host_files
-from kvmha.description import cluster_yaml, node_files, output_folder, render
+from kvmha.cluster.description import cluster_yaml, node_files, output_folder, render
+from kvmha.features.apply import host_files
 from kvmha.host import Completed, Host
 from kvmha.tools.fencing import sbd
 

@@ -14,15 +14,15 @@ import sys
 
 import pytest
 
-from kvmha.apply import host_ports
-from kvmha.apply.host_survey import HostSurvey
+from kvmha.features.apply import host_ports
+from kvmha.features.apply.host_survey import HostSurvey
 from kvmha.host import Host
 from kvmha.lab.image import isolated_argv
 from kvmha.policy import offered_devices, vmware_devices
 from kvmha.remedy import remedies_of
 from kvmha.tools.proxmox import guest_conf
 from kvmha.tools.qemu import qemu_devices
-from tests.unit.apply.test_host_checks import POOL, describe
+from tests.unit.features.apply.test_host_checks import POOL, describe
 
 pytestmark = pytest.mark.slow(rare="starts daemons that only other systems have")
 

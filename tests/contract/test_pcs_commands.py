@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.description import pcs_commands
+from kvmha.cluster.description import pcs_commands
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.features.migration import placement_check
+from kvmha.features.migration.context import MigrationContext
 from kvmha.host import OUTPUT_LIMIT, Completed, Host
-from kvmha.migration import placement_check
-from kvmha.migration.context import MigrationContext
 from kvmha.policy.migration_preflight import SchedulerPlacement
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.contract.test_held_guests import HISTORY, cluster, operation

@@ -7,7 +7,7 @@ import uuid
 
 import pytest
 
-from kvmha.admission import libvirt_access
+from kvmha.actions.admission import libvirt_access
 from kvmha.host import Host
 from kvmha.policy import cluster_processor
 from kvmha.policy.processors import Cpu, CpuComparison, list_features

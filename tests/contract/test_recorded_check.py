@@ -1,7 +1,7 @@
 """What `kvmha cluster check` reads, as the real tools printed it on a node of the lab; and corosync's own arithmetic.
 
 The recordings are of Debian 12, from the commands that the modules of kvmha/tools name; the disk of sbd was made with
-`sbd -1 10 -4 20 create`, and DRBD's dump is of tests/unit/check/drbd/drbd.conf.
+`sbd -1 10 -4 20 create`, and DRBD's dump is of tests/unit/cluster/check/drbd/drbd.conf.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.facts import facts_from_files
+from kvmha.cluster.facts import facts_from_files
 from kvmha.policy import timing
 from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
 from kvmha.tools.drbd import drbd_conf
@@ -100,5 +100,5 @@ def test_a_dump_of_drbdadm():
     assert (resource.name, resource.hosts, resource.links) == ("r1", ("n1", "n2"), ("10.77.1.11", "10.77.1.12"))
     assert resource.option("net", "fencing") == "resource-and-stonith"
     assert resource.option("handlers", "fence-peer") == "/usr/lib/kvmha/drbd-fence-peer"
-    written = (Path(__file__).parents[1] / "unit/check/drbd/drbd.conf").read_text()
+    written = (Path(__file__).parents[1] / "unit/cluster/check/drbd/drbd.conf").read_text()
     assert drbd_conf.parse(written)[0].sections == resource.sections

@@ -9,11 +9,11 @@ import time
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.drill import catalogue, evaluation
-from kvmha.gather import preconditions
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import DrillOrder
+from kvmha.cluster.state import preconditions
+from kvmha.features.drill import catalogue, evaluation
 from kvmha.nodes import lock
-from kvmha.outages import drill_store
-from kvmha.outages.drill_records import DrillOrder
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate

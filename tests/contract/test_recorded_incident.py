@@ -13,7 +13,7 @@ import pytest
 
 from kvmha import alert
 from kvmha.cli.main import main
-from kvmha.incidents import page, store, writer
+from kvmha.features.incidents import page, store, writer
 from kvmha.nodes import journals as node_journals
 from kvmha.nodes.journals import NodeClocks
 from kvmha.tools.corosync import corosync_conf

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.metrics.samples import Samples, render
-from kvmha.metrics.table import HISTOGRAM, METRICS
+from kvmha.features.metrics.samples import Samples, render
+from kvmha.features.metrics.table import HISTOGRAM, METRICS
 from kvmha.policy.histogram import make_histogram
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.libvirt.statistics import DomainStatistics, StatisticsReader

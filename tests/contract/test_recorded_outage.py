@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.drill import evaluation
+from kvmha.cluster.downtime import outage_history
+from kvmha.cluster.downtime.outage_history import NodeOutages
+from kvmha.features.drill import evaluation
 from kvmha.nodes.access import NodeAccess
-from kvmha.outages import outage_history
-from kvmha.outages.outage_history import NodeOutages
 from kvmha.policy.recovery_objectives import MeasuredRecovery
 from kvmha.tools import ssh
 from kvmha.tools.systemd import cluster_log

@@ -7,14 +7,14 @@ import json
 import pytest
 
 from kvmha import alert
+from kvmha.actions.status import recovery_limits
 from kvmha.cli.main import main
-from kvmha.description import stored_description
-from kvmha.outages import drill_store
-from kvmha.outages.drill_records import DrillOrder, Recovery
-from kvmha.status import recovery_limits
+from kvmha.cluster.description import stored_description
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import DrillOrder, Recovery
 from kvmha.tools.pacemaker import cib
 from tests.contract.test_recorded_status import machine, no_losses
-from tests.unit.outages.test_drill_store import outcome
+from tests.unit.cluster.downtime.test_drill_store import outcome
 
 __all__ = ["no_losses"]
 

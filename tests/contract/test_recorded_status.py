@@ -22,12 +22,12 @@ import pytest
 from rich.console import Console
 
 from kvmha.cli.main import main
-from kvmha.description import stored_description
+from kvmha.cluster.description import stored_description
+from kvmha.cluster.whatif import simulation
 from kvmha.policy.backup_records import BACKUP, BLOCK, BackupRecord, format_record
 from kvmha.policy.protection import BAD, REDUCED, WELL
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import own_properties
-from kvmha.whatif import simulation
 from tests.fakes import FakeHost
 
 RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"

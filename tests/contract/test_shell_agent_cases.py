@@ -6,11 +6,11 @@ import os
 
 import pytest
 
-from kvmha.adopt.adopt_parameters import KVMHA_AGENTS
-from kvmha.adopt.differences import DIFFERENCES
+from kvmha.features.adopt.adopt_parameters import KVMHA_AGENTS
+from kvmha.features.adopt.differences import DIFFERENCES
 from tests.shell_agents import test_address, test_guest, test_replica
 from tests.shell_agents.comparison import path_of, read_defaults
-from tests.unit.adopt.adopt_cluster import KNOWN
+from tests.unit.features.adopt.adopt_cluster import KNOWN
 
 CASES = {module.AGENT: module.CASES for module in (test_address, test_guest, test_replica)}
 

@@ -10,7 +10,7 @@ import re
 
 import pytest
 
-from kvmha.adopt import adopt_parameters
+from kvmha.features.adopt import adopt_parameters
 from kvmha.host import Host
 from kvmha.ocf.env import OcfEnv
 from kvmha.resources.virtual_domain import VirtualDomain, migration_parameters

@@ -8,19 +8,19 @@ import re
 
 import pytest
 
-from kvmha.admission.room_check import ConfigurationChange, find_objections
+from kvmha.actions.admission.room_check import ConfigurationChange, find_objections
+from kvmha.actions.status.cluster_status import gather_status
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml, render, stored_description
-from kvmha.gather.cluster_source import ClusterFiles
-from kvmha.metrics import protection_collector, site_collector
-from kvmha.metrics.samples import Samples
+from kvmha.cluster.description import cluster_yaml, render, stored_description
+from kvmha.cluster.state.cluster_source import ClusterFiles
+from kvmha.features.metrics import protection_collector, site_collector
+from kvmha.features.metrics.samples import Samples
 from kvmha.policy.site import Pull, Replica, SiteState
-from kvmha.status.cluster_status import gather_status
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
 from tests import pacemaker
-from tests.unit.description.rooms import DEVICE, LMS, SBD_DISK, WATCHDOG, describe
+from tests.unit.cluster.description.rooms import DEVICE, LMS, SBD_DISK, WATCHDOG, describe
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that of a lab's image, which needs root")
 
@@ -146,7 +146,7 @@ def test_admission_keeps_the_reserve_for_a_room(host, start, monkeypatch, before
         files = start(describe(rooms, device, WATCHDOG, guests(3072, 3072, size)))
         texts.append(host.read(files.cib))
     # Guests without a definition on this machine would have no place anywhere.
-    monkeypatch.setattr("kvmha.gather.cluster.gather_definitions", lambda *_arguments: ())
+    monkeypatch.setattr("kvmha.cluster.state.cluster.gather_definitions", lambda *_arguments: ())
     monkeypatch.setattr(corosync_conf, "PATH", files.corosync_conf)
     objections = find_objections(
         host, ConfigurationChange(before=texts[0], after=texts[1], subject="", is_dry_run=True)

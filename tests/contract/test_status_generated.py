@@ -10,20 +10,20 @@ from pathlib import Path
 import pytest
 from lxml import etree
 
-from kvmha import check
+from kvmha.actions.status import status_page
+from kvmha.actions.status.cluster_status import gather_status
 from kvmha.cli.main import main
+from kvmha.cluster import check
+from kvmha.cluster.facts import facts_from_files
+from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.cluster_source import ClusterFiles
+from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.errors import UserError
-from kvmha.facts import facts_from_files
-from kvmha.gather import cluster_source
-from kvmha.gather.cluster_source import ClusterFiles
-from kvmha.metrics import protection_collector
-from kvmha.metrics.samples import Samples
+from kvmha.features.metrics import protection_collector
+from kvmha.features.metrics.samples import Samples
 from kvmha.policy import fencing_proof
-from kvmha.status import status_page
-from kvmha.status.cluster_status import gather_status
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import editor, simulated_events
-from kvmha.whatif.simulation import Simulation
 from tests import pacemaker
 
 RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"
@@ -173,7 +173,7 @@ def test_the_cluster_from_which_all_begin_is_well(cluster):
 
 @pytest.mark.parametrize("rule", MISTAKES)
 def test_what_the_check_finds_is_not_well_and_takes_the_time_from_those_it_concerns(cluster, rule, monkeypatch):
-    monkeypatch.setattr("kvmha.whatif.simulation.guests_left_down", lambda _new, _snapshot: {})
+    monkeypatch.setattr("kvmha.cluster.whatif.simulation.guests_left_down", lambda _new, _snapshot: {})
     mistake, exposed = MISTAKES[rule]
     mistake(cluster, "web1")
     status = cluster.status()[1]

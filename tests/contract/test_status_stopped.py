@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.apply import apply_plan, apply_steps
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml
-from kvmha.gather import stopped_resources
+from kvmha.cluster.description import cluster_yaml
+from kvmha.cluster.state import stopped_resources
+from kvmha.features.apply import apply_plan, apply_steps
 from kvmha.host import Host
 from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.tools.pacemaker import cib, crm_simulate

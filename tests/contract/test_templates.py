@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.description import cluster_yaml, configuration, render
+from kvmha.cluster.description import cluster_yaml, configuration, render
 from kvmha.host import Host
 
 HOST = Host()

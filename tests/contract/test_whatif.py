@@ -11,8 +11,8 @@ import pytest
 
 from kvmha import decision_journal
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml, render
-from kvmha.gather.cluster import gather_snapshot
+from kvmha.cluster.description import cluster_yaml, render
+from kvmha.cluster.state.cluster import gather_snapshot
 from kvmha.host import Host
 from kvmha.policy import start_files
 

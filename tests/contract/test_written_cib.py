@@ -11,9 +11,9 @@ from functools import partial
 import pytest
 from lxml import etree
 
-from kvmha.adopt import adopt_plan
-from kvmha.apply import apply_plan, fence_trial
-from kvmha.description import cluster_yaml
+from kvmha.cluster.description import cluster_yaml
+from kvmha.features.adopt import adopt_plan
+from kvmha.features.apply import apply_plan, fence_trial
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay, history_marks, kept_stopped, move_constraint, stay_constraint

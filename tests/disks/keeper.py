@@ -8,8 +8,8 @@ import shlex
 import time
 from pathlib import Path
 
-from kvmha.changes import old_configurations
-from kvmha.description import stored_description
+from kvmha.actions.guest_config import old_configurations
+from kvmha.cluster.description import stored_description
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.pacemaker import cib
@@ -49,7 +49,7 @@ class DiskKeeper:
         self.pacemaker.on_patch = self._keep_old_configuration
         self.sh(f"rm -rf {old_configurations.FOLDER}")
         stored_description.write(self.pacemaker.root, DESCRIPTION + POOLS)
-        monkeypatch.setattr("kvmha.gather.cluster_source.gather_live_snapshot", self.pacemaker.snapshot)
+        monkeypatch.setattr("kvmha.cluster.state.cluster_source.gather_live_snapshot", self.pacemaker.snapshot)
 
     def _keep_old_configuration(self):
         root = self.pacemaker.root

@@ -7,11 +7,11 @@ import uuid
 
 import pytest
 
-from kvmha.description import stored_description
-from kvmha.guests import create
+from kvmha.actions.pools.rbd_storage import RbdStorage
+from kvmha.cluster.description import stored_description
+from kvmha.features.guests import create
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.pools import READY
-from kvmha.pools.rbd_storage import RbdStorage
 from tests import private_libvirt
 from tests.backups import ceph_pool
 from tests.disks.keeper import MIB, POOLS, disk_xml

@@ -216,7 +216,7 @@ def test_a_guest_without_a_free_slot_and_one_that_keeps_its_disk(vm7):
 @pytest.mark.slow
 def test_an_image_with_the_bitmap_of_a_backup_moves_to_a_raw_disk(vm7, monkeypatch):
     """The disks of DRBD and Ceph are raw."""
-    monkeypatch.setattr("kvmha.pools.folder_storage.FORMAT", "raw")
+    monkeypatch.setattr("kvmha.actions.pools.folder_storage.FORMAT", "raw")
     check_backup(vm7.add())
     vm7.write()
     assert "may use space" not in vm7.kvmha("disk move vm7 vda one")

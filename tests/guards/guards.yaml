@@ -310,7 +310,7 @@ storage-full-no-cold-move:
 
 blocked-guest-has-copy:
   harm: a blocked guest is resumed while the target of its migration has a copy
-  file: watch/blocked_guests.py
+  file: features/reconcile/blocked_guests.py
   text: 'return not has_copy_on(guest, (node for node in guest.listed_nodes if node != here))'
   instead: 'return True'
   tests:
@@ -318,7 +318,7 @@ blocked-guest-has-copy:
 
 freed-guest-runs-once:
   harm: a blocked guest is freed although its target has a copy, and the cluster restarts it
-  file: changes/blocked_guest.py
+  file: actions/guest_config/blocked_guest.py
   text: 'not in probes.ABSENT and not is_gone:'
   instead: 'is None:'
   tests:
@@ -384,7 +384,7 @@ migrate-did-not-arrive:
 
 migrate-cold-needs-leave:
   harm: a guest is shut down for a move that was ordered as live
-  file: migration/migrate.py
+  file: features/migration/migrate.py
   text: 'if preflight.verdict == migration_devices.COLD and not may_be_cold:'
   instead: 'if False:'
   tests:
@@ -392,7 +392,7 @@ migrate-cold-needs-leave:
 
 copy-disks-guest-started:
   harm: a guest moves with disks that it has written since they were copied
-  file: migration/disk_copy.py
+  file: features/migration/disk_copy.py
   text: 'if not self._is_guest_stopped() or watch.has_run(cib.query_document(self.host).root):'
   instead: 'if False:'
   tests:
@@ -400,7 +400,7 @@ copy-disks-guest-started:
 
 copy-disks-checksum:
   harm: a guest moves to a damaged copy of its disk
-  file: migration/disk_copy.py
+  file: features/migration/disk_copy.py
   text: 'if (sent.size, sent.digest) != (file.size, digest):'
   instead: 'if False:'
   tests:
@@ -498,7 +498,7 @@ score-rises-after-migration:
 
 disk-copy-reverts-only-held:
   harm: the copied disks are removed although the guest may have started from them
-  file: migration/disk_copy.py
+  file: features/migration/disk_copy.py
   text: 'if move_constraint.held_node(root, self.guest.name) != self.source:'
   instead: 'if False:'
   tests:
@@ -506,7 +506,7 @@ disk-copy-reverts-only-held:
 
 aborted-cold-move-returns:
   harm: a guest on its way back is reported on the target, and the clean-up restarts it once more
-  file: migration/pacemaker_move.py
+  file: features/migration/pacemaker_move.py
   text: 'and not self._may_return(document)'
   instead: ''
   tests:
@@ -514,7 +514,7 @@ aborted-cold-move-returns:
 
 paused-source-is-unblocked:
   harm: a guest whose target is lost in the hand-over stays paused until a person comes
-  file: watch/run.py
+  file: features/reconcile/run.py
   text: 'functools.partial(unblock_paused_sources, context, say),'
   instead: ''
   tests:
@@ -530,7 +530,7 @@ stale-memory-is-recorded:
 
 monitor-after-maintenance:
   harm: a guest that was once paused has no monitor after maintenance, and stays down after a crash
-  file: watch/history.py
+  file: features/reconcile/history.py
   text: 'entries += list_cancelled_remarks(host, live, here)'
   instead: 'pass'
   tests:
@@ -762,17 +762,17 @@ heal-keeps-one-side:
 
 heal-not-promoted:
   harm: drbd heal discards the data under a running guest
-  file: replication/heal.py
+  file: actions/replication/heal.py
   text: 'if local.replica.is_promoted:'
   instead: 'if False:'
   tests:
-    - unit/replication/test_heal.py::test_a_side_that_is_promoted_after_the_check_keeps_its_data
+    - unit/actions/replication/test_heal.py::test_a_side_that_is_promoted_after_the_check_keeps_its_data
 
 # ---------------------------------------------------------------------------------------- changes of the cluster
 
 apply-restart-needs-leave:
   harm: cluster apply restarts or stops a healthy guest unasked
-  file: apply/apply_steps.py
+  file: features/apply/apply_steps.py
   text: 'if plan.disturbed and not allows_restart:'
   instead: 'if False:'
   tests:
@@ -780,63 +780,63 @@ apply-restart-needs-leave:
 
 restart-node-out:
   harm: maintenance mode ends while a node is out with its guests, and they start twice
-  file: changes/restart_maintenance.py
+  file: actions/guest_config/restart_maintenance.py
   text: 'if not node.is_unclean and (node.is_pending or not node.is_online):'
   instead: 'if False:'
   tests:
-    - unit/apply/test_daemon_restart.py::test_the_maintenance_waits_for_a_node_that_has_left_in_good_order
+    - unit/features/apply/test_daemon_restart.py::test_the_maintenance_waits_for_a_node_that_has_left_in_good_order
 
 restart-node-leaving:
   harm: maintenance mode ends just as a node leaves with its guests
-  file: changes/restart_maintenance.py
+  file: actions/guest_config/restart_maintenance.py
   text: 'if node.is_online and is_restarting(access, node.name):'
   instead: 'if False:'
   tests:
-    - unit/apply/test_daemon_restart.py::test_the_maintenance_waits_for_a_node_that_is_about_to_leave
+    - unit/features/apply/test_daemon_restart.py::test_the_maintenance_waits_for_a_node_that_is_about_to_leave
 
 restart-taken-over:
   harm: a timer ends the maintenance mode of a later cluster setup
-  file: changes/restart_maintenance.py
+  file: actions/guest_config/restart_maintenance.py
   text: 'if read_mark(cib.read_records(root)) == mark:'
   instead: 'if True:'
   tests:
-    - unit/apply/test_daemon_restart.py::test_the_maintenance_of_a_later_command_is_left_alone
+    - unit/features/apply/test_daemon_restart.py::test_the_maintenance_of_a_later_command_is_left_alone
 
 restart-stops-guests:
   harm: maintenance mode ends before a node has its scores back, and its guests stop
-  file: changes/restart_maintenance.py
+  file: actions/guest_config/restart_maintenance.py
   text: '(harm := _predict_harm(access))'
   instead: 'False'
   tests:
-    - unit/apply/test_daemon_restart.py::test_the_maintenance_waits_for_probes_and_stops_no_guest
+    - unit/features/apply/test_daemon_restart.py::test_the_maintenance_waits_for_probes_and_stops_no_guest
 
 restart-without-third-vote:
   harm: a node leaves, and sbd resets the other for lack of quorum
-  file: apply/daemon_restart.py
+  file: features/apply/daemon_restart.py
   text: 'quorum_device.wait_for_vote(hosts)'
   instead: 'pass'
   tests:
-    - unit/apply/test_daemon_restart.py::test_no_node_is_restarted_without_the_third_vote
+    - unit/features/apply/test_daemon_restart.py::test_no_node_is_restarted_without_the_third_vote
 
 device-below-sbd:
   harm: a new quorum device makes an sbd with a short timeout reset its node
-  file: apply/quorum_device.py
+  file: features/apply/quorum_device.py
   text: 'if is_sbd_first and'
   instead: 'if False and'
   tests:
-    - unit/apply/test_daemon_restart.py::test_no_device_is_added_below_an_sbd_without_a_disk
+    - unit/features/apply/test_daemon_restart.py::test_no_device_is_added_below_an_sbd_without_a_disk
 
 watchdog-on-one-node:
   harm: Pacemaker ends for good on a node without sbd, which then counts as reset
-  file: apply/apply_plan.py
+  file: features/apply/apply_plan.py
   text: 'return not codes <= {0, UNREACHED}'
   instead: 'return False'
   tests:
-    - unit/apply/test_apply_plan.py::test_the_watchdog_is_not_relied_on_before_sbd_runs
+    - unit/features/apply/test_apply_plan.py::test_the_watchdog_is_not_relied_on_before_sbd_runs
 
 apply-fence-device-tried:
   harm: cluster apply relies on a fence device that does not work
-  file: apply/apply_steps.py
+  file: features/apply/apply_steps.py
   text: 'raise ApplyError(f"fencing does not work ({reasons}); {consequence}")'
   instead: 'pass'
   tests:
@@ -844,7 +844,7 @@ apply-fence-device-tried:
 
 apply-foreign-cluster:
   harm: cluster apply overwrites the configuration of another cluster
-  file: apply/apply_plan.py
+  file: features/apply/apply_plan.py
   text: 'if name and name != wanted.description.cluster:'
   instead: 'if False:'
   tests:
@@ -852,7 +852,7 @@ apply-foreign-cluster:
 
 apply-check-errors:
   harm: cluster apply stores a configuration that the checks call unsafe
-  file: apply/apply_description.py
+  file: features/apply/apply_description.py
   text: 'if errors and not options.overrides_check:'
   instead: 'if False:'
   tests:
@@ -864,11 +864,11 @@ apply-keeps-by-hand:
   text: 'return not self.by_hand and ('
   instead: 'return ('
   tests:
-    - unit/apply/test_what_apply_shows.py::test_a_guest_of_guest_add_takes_one_line
+    - unit/features/apply/test_what_apply_shows.py::test_a_guest_of_guest_add_takes_one_line
 
 setup-refuses-hosts:
   harm: cluster setup changes hosts on which the cluster cannot work
-  file: apply/host_preparation.py
+  file: features/apply/host_preparation.py
   text: 'if lines:'
   instead: 'if False:'
   tests:
@@ -876,7 +876,7 @@ setup-refuses-hosts:
 
 node-add-needs-members:
   harm: node add begins while a member runs corosync alone, and cannot finish
-  file: apply/node_join.py
+  file: features/apply/node_join.py
   text: 'node.is_online and not node.is_pending for'
   instead: 'node.is_online for'
   tests:
@@ -892,7 +892,7 @@ adopt-would-start:
 
 adopt-lost-node:
   harm: a guest whose node is lost during its adoption stays down in maintenance
-  file: adopt/adopt_steps.py
+  file: features/adopt/adopt_steps.py
   text: 'lost = self._accept_lost_nodes()'
   instead: 'lost = []'
   tests:
@@ -900,7 +900,7 @@ adopt-lost-node:
 
 change-needs-quorum:
   harm: a change is made in the part of a split cluster that loses it again
-  file: admission/safety.py
+  file: actions/admission/safety.py
   text: 'if not status.is_quorate:'
   instead: 'if False:'
   tests:
@@ -908,7 +908,7 @@ change-needs-quorum:
 
 change-waits-for-fencing:
   harm: a change is made while a lost node may make another
-  file: admission/safety.py
+  file: actions/admission/safety.py
   text: 'if unclean:'
   instead: 'if False:'
   tests:
@@ -916,7 +916,7 @@ change-waits-for-fencing:
 
 change-counts-size:
   harm: a guest has grown, and the cluster promises room that its nodes do not have
-  file: changes/change.py
+  file: actions/guest_config/change.py
   text: 'own = live_description.with_live_sizes(own, live)'
   instead: 'pass'
   tests:
@@ -924,7 +924,7 @@ change-counts-size:
 
 change-disturbs-others:
   harm: the change of one guest restarts or stops another
-  file: changes/guest_store.py
+  file: actions/guest_config/guest_store.py
   text: 'yield from safety.find_disturbed(self.host, name, before.text, after.text)'
   instead: 'pass'
   tests:
@@ -957,7 +957,7 @@ status-unmanaged:
 
 status-check-errors:
   harm: status calls a cluster well in which the check finds an error
-  file: status/check_table.py
+  file: actions/status/check_table.py
   text: 'rule.severity == ERROR or rule.id in WARNINGS'
   instead: 'rule.id in WARNINGS'
   tests:
@@ -965,7 +965,7 @@ status-check-errors:
 
 status-check-time:
   harm: a recovery time is predicted that an error of the check makes void
-  file: status/check_table.py
+  file: actions/status/check_table.py
   text: 'if each.rule in STAYS_DOWN'
   instead: 'if False'
   tests:
@@ -973,7 +973,7 @@ status-check-time:
 
 status-check-assumed:
   harm: status is bad for an error that rests on an assumption, and people stop reading it
-  file: status/check_table.py
+  file: actions/status/check_table.py
   text: ' == ERROR and not finding.is_assumed'
   instead: ' == ERROR'
   tests:
@@ -981,7 +981,7 @@ status-check-assumed:
 
 status-node-reports:
   harm: status overlooks what is wrong with another node, and a cluster that does not start after a blackout
-  file: status/cluster_status.py
+  file: actions/status/cluster_status.py
   text: 'facts = node_report.with_reports(host, facts, reports)'
   instead: 'pass'
   tests:
@@ -997,7 +997,7 @@ status-second-copy:
 
 status-offline-copy:
   harm: status misses a second copy on a node whose cluster is stopped
-  file: gather/node_domains.py
+  file: cluster/state/node_domains.py
   text: '[*nodes, *offline] if nodes and not only else nodes'
   instead: 'nodes'
   tests:
@@ -1005,7 +1005,7 @@ status-offline-copy:
 
 status-second-look:
   harm: status has somebody destroy a guest that has only moved
-  file: gather/node_domains.py
+  file: cluster/state/node_domains.py
   text: 'del copies[name]'
   instead: 'pass'
   tests:
@@ -1045,7 +1045,7 @@ status-frozen-guest:
 
 report-silent-libvirt:
   harm: a node whose libvirt is away goes on reporting that it can start all guests
-  file: gather/missing_files.py
+  file: cluster/state/missing_files.py
   text: 'is_away = type(error) is LibvirtUnreachable'
   instead: 'is_away = False'
   tests:
@@ -1053,15 +1053,15 @@ report-silent-libvirt:
 
 check-lacking-facts:
   harm: the check passes two guests on one disk, as the facts are of an older format
-  file: check/rule.py
+  file: cluster/check/rule.py
   text: 'in rule.reads if field in node.why_unknown'
   instead: 'in rule.reads if False'
   tests:
-    - unit/check/test_lacking_facts.py
+    - unit/cluster/check/test_lacking_facts.py
 
 pause-restarts:
   harm: a pause makes the cluster restart the guest
-  file: guests/pause.py
+  file: features/guests/pause.py
   text: 'if guest.params.get("on_paused") == guest_state.FAILED:'
   instead: 'if False:'
   tests:
@@ -1069,7 +1069,7 @@ pause-restarts:
 
 resume-in-switch:
   harm: a guest writes to a disk that its definition no longer names
-  file: guests/pause.py
+  file: features/guests/pause.py
   text: 'if SWITCH_URI in (libvirt.live_definition(guest.identity) or ""):'
   instead: 'if False:'
   tests:
@@ -1077,7 +1077,7 @@ resume-in-switch:
 
 resume-second-copy:
   harm: a paused guest is resumed while a second copy runs
-  file: guests/pause.py
+  file: features/guests/pause.py
   text: '= gather_run_states(host, live, status).get'
   instead: '= gather_run_states(host, live, status, only=name).get'
   tests:
@@ -1108,7 +1108,7 @@ level-proof-by-blind-fencing:
 
 level-node-runs-on:
   harm: a wrong outlet is not reported, and a fencing would start guests twice
-  file: drill/level_check.py
+  file: features/drill/level_check.py
   text: 'if context.watcher.last_seen(target) > since and not effect.was_fenced(context):'
   instead: 'if False:'
   tests:
@@ -1124,7 +1124,7 @@ level-failed-gate:
 
 level-other-node-dies:
   harm: a level that switches off another node is not reported
-  file: drill/level_check.py
+  file: features/drill/level_check.py
   text: 'if lost := [node for node in others if self._is_lost(node)]:'
   instead: 'if lost := []:'
   tests:
@@ -1134,15 +1134,15 @@ level-other-node-dies:
 
 guest-shares-disk:
   harm: two guests write to one disk
-  file: admission/conflicts.py
+  file: actions/admission/conflicts.py
   text: 'if errors:'
   instead: 'if False:'
   tests:
-    - unit/admission/test_conflicts.py::test_nothing_lets_two_write_to_one_disk
+    - unit/actions/admission/test_conflicts.py::test_nothing_lets_two_write_to_one_disk
 
 definition-names-foreign-disk:
   harm: an old definition gives a guest the disk of a removed guest
-  file: admission/conflicts.py
+  file: actions/admission/conflicts.py
   text: 'elif not belongs_to(disk, guest.id, own.uuid) and'
   instead: 'elif False and'
   tests:
@@ -1166,7 +1166,7 @@ minor-used-again:
 
 undo-all-conflicts:
   harm: a lost definition comes back with a disk that another guest has by now
-  file: guests/undo.py
+  file: features/guests/undo.py
   text: 'conflicts.find_objections(host, live.text, live.edited(edit).text, warn=options.report)'
   instead: '()'
   tests:
@@ -1174,15 +1174,15 @@ undo-all-conflicts:
 
 image-parts-claimed:
   harm: two guests write to one file, which an image names as its data file or extent
-  file: storage/claims.py
+  file: storage/exclusive_use.py
   text: 'for part in named.parts]'
   instead: 'for part in ()]'
   tests:
-    - unit/admission/test_conflicts.py::test_all_files_that_an_image_names_are_disks_of_its_guest
+    - unit/actions/admission/test_conflicts.py::test_all_files_that_an_image_names_are_disks_of_its_guest
 
 add-undefines-in-split:
   harm: guest add has libvirt give up a definition that only the losing part of a split has got
-  file: changes/libvirt_domains.py
+  file: actions/guest_config/libvirt_domains.py
   text: 'safety.confirm_majority(host)'
   instead: 'pass'
   tests:
@@ -1190,19 +1190,19 @@ add-undefines-in-split:
 
 create-disk-not-empty:
   harm: guest create overwrites a disk that has data
-  file: guests/new_disk.py
+  file: features/guests/new_disk.py
   text: 'if not is_overwritten and (is_file or host.read_bytes(path, HEAD_BYTES).strip(b"\0")):'
   instead: 'if False:'
   tests:
-    - unit/guests/test_new_disk.py::test_a_device_with_data_is_refused_and_overwritten_only_if_told
+    - unit/features/guests/test_new_disk.py::test_a_device_with_data_is_refused_and_overwritten_only_if_told
 
 create-disk-of-another:
   harm: guest create overwrites another guest's DRBD resource
-  file: guests/new_disk.py
+  file: features/guests/new_disk.py
   text: 'if owners:'
   instead: 'if False:'
   tests:
-    - unit/guests/test_new_disk.py::test_a_disk_of_another_guest_is_never_overwritten
+    - unit/features/guests/test_new_disk.py::test_a_disk_of_another_guest_is_never_overwritten
 
 forget-looks-afterwards:
   harm: a backup that the server has kept is called removed
@@ -1214,7 +1214,7 @@ forget-looks-afterwards:
 
 remove-still-running:
   harm: the cluster forgets a guest that still runs
-  file: guests/remove.py
+  file: features/guests/remove.py
   text: 'if status is not None and status.nodes:'
   instead: 'if False:'
   tests:
@@ -1222,11 +1222,11 @@ remove-still-running:
 
 rename-running:
   harm: a running guest gets a new name, and the cluster starts it a second time
-  file: guests/rename.py
+  file: features/guests/rename.py
   text: 'if seen is not None and (seen.nodes or seen.pending):'
   instead: 'if False:'
   tests:
-    - unit/guests/test_rename.py::test_what_is_refused_changes_nothing
+    - unit/features/guests/test_rename.py::test_what_is_refused_changes_nothing
 
 start-half-restored:
   harm: guest start boots from disks that a restore has half written
@@ -1234,11 +1234,11 @@ start-half-restored:
   text: ', "guest start", "guest restart"),'
   instead: '),'
   tests:
-    - unit/guests/test_power.py::test_a_half_restored_guest_is_not_started
+    - unit/features/guests/test_power.py::test_a_half_restored_guest_is_not_started
 
 add-stopped-runs-elsewhere:
   harm: guest add --stopped shuts down a guest that runs on another node
-  file: changes/guest_store.py
+  file: actions/guest_config/guest_store.py
   text: 'if node.domain is not None and node.domain.is_active]'
   instead: 'if False]'
   tests:
@@ -1248,7 +1248,7 @@ add-stopped-runs-elsewhere:
 
 move-pauses-for-switch:
   harm: writes between the new definition and the pivot are lost in a failover
-  file: guests/disks/mirror.py
+  file: features/guests/disks/mirror.py
   text: 'libvirt.pause_for_switch(identity)'
   instead: 'pass'
   tests:
@@ -1264,7 +1264,7 @@ move-resumes-with-majority:
 
 restore-claim:
   harm: a restore overwrites a disk while its backup is removed, or another command changes it
-  file: restore/restore_in_place.py
+  file: features/restore/restore_in_place.py
   text: '"backup restore", guest, details'
   instead: '"backup restore", details'
   tests:
@@ -1272,15 +1272,15 @@ restore-claim:
 
 restore-older-move:
   harm: a restore during the disk move of an older node leaves a disk that is part backup
-  file: restore/restore_in_place.py
-  text: 'guest_disks.claim_disks(host, operation, guest)'
+  file: features/restore/restore_in_place.py
+  text: 'overwritten_disks.claim_disks(host, operation, guest)'
   instead: 'pass'
   tests:
     - sim/test_claims_of_backups.py::test_no_restore_during_the_move_of_a_disk
 
 restore-note-reaches-all:
   harm: a restore writes although only its own part of a split cluster keeps the guest stopped
-  file: guest_data/guest_disks.py
+  file: actions/guest_data/overwritten_disks.py
   text: '            _confirm_note(host, guest)'
   instead: '            pass'
   tests:
@@ -1288,7 +1288,7 @@ restore-note-reaches-all:
 
 site-record-reaches-all:
   harm: a replica is written although only one part of a split cluster has recorded that
-  file: admission/safety.py
+  file: actions/admission/safety.py
   text: 'if not status.has_majority:'
   instead: 'if False:'
   tests:
@@ -1296,7 +1296,7 @@ site-record-reaches-all:
 
 move-guest-ran:
   harm: a guest is switched to a copy although it has run elsewhere meanwhile
-  file: guests/disks/mirror.py
+  file: features/guests/disks/mirror.py
   text: 'if watch.has_run(root):'
   instead: 'if False:'
   tests:
@@ -1304,7 +1304,7 @@ move-guest-ran:
 
 move-copy-complete:
   harm: a guest is switched to a copy that has failed or fallen behind
-  file: guests/disks/mirror.py
+  file: features/guests/disks/mirror.py
   text: 'if mirror is None or mirror.source != disk.source or not mirror.is_ready or done != total:'
   instead: 'if False:'
   tests:
@@ -1312,7 +1312,7 @@ move-copy-complete:
 
 move-switch-too-late:
   harm: a guest that its agent has resumed on the old disk is switched to the copy
-  file: guests/disks/mirror.py
+  file: features/guests/disks/mirror.py
   text: 'if not pool_disks.read(cib.read_records(root)).get(disk.name, disk.replace(work_size=0)).work_size:'
   instead: 'if False:'
   tests:
@@ -1320,7 +1320,7 @@ move-switch-too-late:
 
 move-definition-changed:
   harm: a disk that was replaced during a move is replaced by the copy of the old one
-  file: guests/disks/move.py
+  file: features/guests/disks/move.py
   text: 'if name_source(guest.find_disk(new.target)) != new.origin:'
   instead: 'if False:'
   tests:
@@ -1328,7 +1328,7 @@ move-definition-changed:
 
 grow-never-shrinks:
   harm: disk grow cuts off the end of a disk
-  file: guests/disks/grow.py
+  file: features/guests/disks/grow.py
   text: 'if size < now:'
   instead: 'if False:'
   tests:
@@ -1336,7 +1336,7 @@ grow-never-shrinks:
 
 remove-disk-still-open:
   harm: a disk that the guest still writes is given up, and later deleted
-  file: guests/disks/remove.py
+  file: features/guests/disks/remove.py
   text: "if target in guest.running:\n        remedy"
   instead: "if False:\n        remedy"
   tests:
@@ -1344,7 +1344,7 @@ remove-disk-still-open:
 
 grow-grown-meanwhile:
   harm: disk grow shrinks a disk that has grown further meanwhile
-  file: guests/disks/grow.py
+  file: features/guests/disks/grow.py
   text: 'if guest.libvirt.query_size(guest.identity, target) > size:'
   instead: 'if False:'
   tests:
@@ -1354,7 +1354,7 @@ grow-grown-meanwhile:
 
 claim-of-other-node:
   harm: a restore on one node writes a disk that a move on another one copies
-  file: operations/claims.py
+  file: actions/command_frame/claims.py
   text: 'return next(filter(self._may_run, rivals), None)'
   instead: 'return None'
   tests:
@@ -1362,7 +1362,7 @@ claim-of-other-node:
 
 claim-confirmed:
   harm: two commands that begin at the same moment both work on one guest
-  file: operations/claims.py
+  file: actions/command_frame/claims.py
   text: 'if is_cluster and claim.kind != STOP:'
   instead: 'if False:'
   tests:
@@ -1370,7 +1370,7 @@ claim-confirmed:
 
 claim-of-silent-node:
   harm: the command of a node that cannot be asked is taken for dead
-  file: operations/claims.py
+  file: actions/command_frame/claims.py
   text: 'self._silent.add(held.node)'
   instead: 'return False'
   tests:
@@ -1386,7 +1386,7 @@ claim-drain-alone:
 
 update-waits-for-commands:
   harm: an update reboots a node under an import or a move
-  file: update/runner.py
+  file: features/update/runner.py
   text: 'self.moves.wait_for_commands(name)'
   instead: 'pass'
   tests:
@@ -1399,25 +1399,25 @@ prune-unknown-users:
   file: policy/pool_users.py
   text: 'found.unknown or '
   tests:
-    - unit/pools/test_disk_users.py::test_what_cannot_be_read_may_name_any_disk
+    - unit/actions/pools/test_disk_users.py::test_what_cannot_be_read_may_name_any_disk
 
 prune-configuration-changed:
   harm: pool prune deletes a disk that a resource has named since it looked
-  file: pools/prune.py
+  file: actions/pools/prune.py
   text: ' or _read_namers(live) != _read_namers(seen)'
   tests:
     - sim/test_guards_of_disks.py::test_prune_keeps_a_disk_that_a_resource_has_named_since_it_looked
 
 prune-now-only-unused:
   harm: pool prune --now deletes a disk although it is not known whether something uses it
-  file: pools/prune.py
+  file: actions/pools/prune.py
   text: ' and verdict in (UNUSED, KEPT)'
   tests:
     - sim/test_full_pools.py::test_a_disk_is_not_deleted_at_once_while_a_node_cannot_look
 
 paused-for-room-has-copy:
   harm: a guest that waits for room is resumed although a migration has left it on another node too
-  file: watch/full_pools.py
+  file: features/reconcile/full_pools.py
   text: 'if _may_have_copy(context, guest):'
   instead: 'if False:'
   tests:
@@ -1425,11 +1425,11 @@ paused-for-room-has-copy:
 
 thin-pool-device-empty:
   harm: cluster setup makes a thin pool on a device that has got data since it was checked
-  file: apply/new_thin_pools.py
+  file: features/apply/new_thin_pools.py
   text: '[ "${{found%% *}}" = empty ] ||'
   instead: 'true ||'
   tests:
-    - unit/apply/test_new_thin_pools.py::test_the_device_is_checked_again_before_it_is_written
+    - unit/features/apply/test_new_thin_pools.py::test_the_device_is_checked_again_before_it_is_written
 
 prune-seven-days:
   harm: pool prune deletes a disk that was given up a moment ago
@@ -1437,11 +1437,11 @@ prune-seven-days:
   text: 'DELETE if is_expired(disk, found.earliest) else KEPT'
   instead: 'DELETE'
   tests:
-    - unit/pools/test_disk_users.py::test_the_seven_days_are_over_only_by_every_clock
+    - unit/actions/pools/test_disk_users.py::test_the_seven_days_are_over_only_by_every_clock
 
 pool-delete-open-device:
   harm: a DRBD disk is deleted while it is open, and its node is fenced
-  file: pools/drbd_storage.py
+  file: actions/pools/drbd_storage.py
   text: 'if users:'
   instead: 'if False:'
   tests:
@@ -1449,22 +1449,22 @@ pool-delete-open-device:
 
 pool-node-not-certainly-off:
   harm: a disk is made, grown or deleted alone while the other host may still run
-  file: pools/absent_nodes.py
+  file: actions/pools/absent_nodes.py
   text: 'if not (status.has_majority and status.is_fencing_on):'
   instead: 'if False:'
   tests:
-    - unit/pools/test_drbd_storage.py::test_a_node_that_is_not_seen_is_not_off_without_quorum_and_fencing
+    - unit/actions/pools/test_drbd_storage.py::test_a_node_that_is_not_seen_is_not_off_without_quorum_and_fencing
 
 pool-lone-old-data:
   harm: a guest is cloned from old data while the host with the newer ones is off
-  file: pools/drbd_storage.py
+  file: actions/pools/drbd_storage.py
   text: ' or not has_score'
   tests:
     - sim/test_week.py::test_old_data_are_not_cloned_while_the_host_with_the_newer_ones_is_off
 
 pool-void-replica:
   harm: a returning host offers an empty replica as current
-  file: pools/drbd_storage.py
+  file: actions/pools/drbd_storage.py
   text: 'reason=MISSING'
   instead: 'reason="too-small"'
   tests:
@@ -1472,22 +1472,22 @@ pool-void-replica:
 
 pool-leftover-in-use:
   harm: the last replica of a disk is deleted although a guest of the returning host has it
-  file: pools/repair.py
+  file: actions/pools/repair.py
   text: ' if pool_users.judge_disk(disk, found) == pool_users.DELETE'
   tests:
     - sim/test_week.py::test_a_deleted_disk_stays_on_the_returning_host_if_that_has_a_guest_with_it
 
 pool-foreign-volume:
   harm: a pool overwrites or deletes a logical volume that it has not made
-  file: pools/drbd_node.py
+  file: actions/pools/drbd_node.py
   text: 'if volume is not None and owner_tag(disk) not in volume.tags:'
   instead: 'if False:'
   tests:
-    - unit/pools/test_drbd_storage.py::test_a_volume_of_the_same_name_that_is_not_the_disks_is_not_taken
+    - unit/actions/pools/test_drbd_storage.py::test_a_volume_of_the_same_name_that_is_not_the_disks_is_not_taken
 
 pool-full:
   harm: a new disk fills a pool, and all of its guests stop
-  file: pools/cluster_pools.py
+  file: actions/pools/cluster_pools.py
   text: 'if after > pools.FULL_PERCENT:'
   instead: 'if False:'
   tests:
@@ -1495,7 +1495,7 @@ pool-full:
 
 pool-folder-not-shared:
   harm: a disk is made in a folder that the other nodes do not see
-  file: pools/folder_storage.py
+  file: actions/pools/folder_storage.py
   text: 'if blind:'
   instead: 'if False:'
   tests:
@@ -1503,17 +1503,17 @@ pool-folder-not-shared:
 
 rbd-open-image:
   harm: an image on Ceph is deleted while something has it open
-  file: pools/rbd_storage.py
+  file: actions/pools/rbd_storage.py
   text: 'self._wait_until_closed(disk.source)'
   instead: 'pass'
   tests:
-    - unit/pools/test_rbd_refusals.py::test_an_image_is_deleted_only_once_it_is_closed
+    - unit/actions/pools/test_rbd_refusals.py::test_an_image_is_deleted_only_once_it_is_closed
 
 # ------------------------------------------------------------------------------------------ backups and restores
 
 backup-guest-started:
   harm: a backup of a stopped guest that has started meanwhile counts as whole
-  file: guest_data/stopped_disks.py
+  file: actions/guest_data/stopped_disks.py
   text: 'if self._runs.has_run(self._read_cluster()):'
   instead: 'if False:'
   tests:
@@ -1521,15 +1521,15 @@ backup-guest-started:
 
 backup-half-restored:
   harm: half restored disks become the newest backup
-  file: guest_data/stopped_disks.py
+  file: actions/guest_data/stopped_disks.py
   text: 'if not self._is_restore and (work := unfinished.find_obstacle(live, "backup run", self._guest)):'
   instead: 'if False:'
   tests:
-    - unit/guest_data/test_stopped_disks.py::test_disks_that_are_being_restored_are_not_backed_up
+    - unit/actions/guest_data/test_stopped_disks.py::test_disks_that_are_being_restored_are_not_backed_up
 
 backup-job-lasted:
   harm: a backup counts as whole although libvirt's job ended before it
-  file: backup/backup_job.py
+  file: features/backup/backup_job.py
   text: 'if is_last and not self._libvirt.has_lasted(self._guest, socket_path(self._folder), self._disks):'
   instead: 'if False:'
   tests:
@@ -1545,7 +1545,7 @@ backup-keeps-protected:
 
 backup-remove-last:
   harm: backup remove takes a guest's last good backup
-  file: backup/manual_removal.py
+  file: features/backup/manual_removal.py
   text: 'if ids and catalog.newest(guest) in chosen and all(catalog.objection(backup) for backup in left):'
   instead: 'if False:'
   tests:
@@ -1553,7 +1553,7 @@ backup-remove-last:
 
 restore-guest-stopped:
   harm: a restore overwrites the disks of a guest that the cluster runs
-  file: guest_data/guest_disks.py
+  file: actions/guest_data/overwritten_disks.py
   text: 'reason = stop_error(snapshot, guest)'
   instead: 'reason = ""'
   tests:
@@ -1561,7 +1561,7 @@ restore-guest-stopped:
 
 restore-runs-by-hand:
   harm: a restore overwrites the disks of a guest that was started by hand on another node
-  file: guest_data/guest_disks.py
+  file: actions/guest_data/overwritten_disks.py
   text: 'if answer:'
   instead: 'if False:'
   tests:
@@ -1569,7 +1569,7 @@ restore-runs-by-hand:
 
 restore-peer-unknown:
   harm: a restore overwrites disks although a node cannot say whether it runs the guest
-  file: guest_data/guest_disks.py
+  file: actions/guest_data/overwritten_disks.py
   text: 'raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}")'
   instead: 'continue'
   tests:
@@ -1577,7 +1577,7 @@ restore-peer-unknown:
 
 restore-disk-in-use:
   harm: a restore overwrites a disk that another process writes
-  file: guest_data/guest_disks.py
+  file: actions/guest_data/overwritten_disks.py
   text: 'if writer:'
   instead: 'if False:'
   tests:
@@ -1585,7 +1585,7 @@ restore-disk-in-use:
 
 restore-saved-memory:
   harm: a guest resumes its old memory on restored disks
-  file: guest_data/guest_disks.py
+  file: actions/guest_data/overwritten_disks.py
   text: 'if host.exists(path):'
   instead: 'if False:'
   tests:
@@ -1593,7 +1593,7 @@ restore-saved-memory:
 
 restore-runs-at-home:
   harm: a restore adds a guest at the standby while it runs at its home
-  file: restore/guest_restore.py
+  file: features/restore/guest_restore.py
   text: 'self._refuse_replica()'
   instead: 'pass'
   tests:
@@ -1601,7 +1601,7 @@ restore-runs-at-home:
 
 snapshot-disks-changed:
   harm: snapshot restore overwrites a disk that is not the snapshot's
-  file: snapshots/snapshot_restore.py
+  file: features/snapshots/snapshot_restore.py
   text: 'if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:'
   instead: 'if False:'
   tests:
@@ -1609,7 +1609,7 @@ snapshot-disks-changed:
 
 snapshot-definition-old-disk:
   harm: a snapshot's definition gives a guest a disk that it has given up, and that may be another guest's
-  file: snapshots/restored_definition.py
+  file: features/snapshots/restored_definition.py
   text: 'if target not in now or now[target].image.label != disk.image.label:'
   instead: 'if False:'
   tests:
@@ -1625,7 +1625,7 @@ boot-once-repeated:
 
 restore-namesake:
   harm: a restore takes another guest of that name for the one that it has restored
-  file: restore/guest_restore.py
+  file: features/restore/guest_restore.py
   text: ' or (kept and definition.parse(kept.xml, name).uuid != uuid):'
   instead: ':'
   tests:
@@ -1633,7 +1633,7 @@ restore-namesake:
 
 restore-runs-elsewhere:
   harm: a restore adds a guest that runs outside of the cluster, which then loses its newer data
-  file: restore/guest_restore.py
+  file: features/restore/guest_restore.py
   text: 'self._refuse_running(guest.check(self._machine))'
   instead: 'guest.check(self._machine)'
   tests:
@@ -1643,22 +1643,22 @@ restore-runs-elsewhere:
 
 site-lost-refuses-ssh:
   harm: a site whose host refuses the login counts as lost, and its guests run twice
-  file: site/link.py
+  file: features/site/link.py
   text: '(ANSWERS, ssh.REFUSES)'
   instead: '(ANSWERS,)'
   tests:
-    - unit/site/test_link.py::test_one_host_that_answers_in_any_way_shows_that_its_site_is_not_lost
+    - unit/features/site/test_link.py::test_one_host_that_answers_in_any_way_shows_that_its_site_is_not_lost
 
 switch-last-backup:
   harm: a switch starts a guest from an older backup than its last
-  file: site/switch.py
+  file: features/site/switch.py
   text: ' or not is_same_time(pulled.at, at)'
   tests:
     - sim/test_guards_of_sites.py::test_a_switch_does_not_start_a_guest_whose_pull_has_brought_an_older_backup
 
 sent-piece-digest:
   harm: a guest starts from a piece that was put together from the blocks sent and a disk that is not their base
-  file: repositories/changes_receiver.py
+  file: actions/backup_store/changes_receiver.py
   text: 'if hashlib.sha256(image.read(length, first)).hexdigest() != piece.digest:'
   instead: 'if False:'
   tests:
@@ -1673,7 +1673,7 @@ sent-changes-base:
 
 sent-backup-in-part:
   harm: a snapshot that lacks a part of its disks is confirmed as the copy of a last backup
-  file: repositories/differences.py
+  file: actions/backup_store/differences.py
   text: 'if _list_sizes(own, each) != _list_sizes(source, backup.id)'
   instead: 'if False'
   tests:
@@ -1681,7 +1681,7 @@ sent-backup-in-part:
 
 switch-other-guest:
   harm: a switch stops another guest of the same name at home
-  file: site/switch.py
+  file: features/site/switch.py
   text: 'if not site_switch.is_meant(name_taken(replica), guest.guest, guest.uuid):'
   instead: 'if False:'
   tests:
@@ -1697,7 +1697,7 @@ way-back-last-backup:
 
 way-back-started-by-hand:
   harm: a guest that was started at the standby after it was given up runs twice, or loses what it wrote
-  file: site/way_back.py
+  file: features/site/way_back.py
   text: 'if replica.stage in GIVEN_UP and _has_run_again(standby, replica):'
   instead: 'if False:'
   tests:
@@ -1705,7 +1705,7 @@ way-back-started-by-hand:
 
 restore-asks-standby:
   harm: a restore starts a guest that the standby runs
-  file: site/watch.py
+  file: features/site/watch.py
   text: 'if site is None or not site.standby:'
   instead: 'if True:'
   tests:
@@ -1713,7 +1713,7 @@ restore-asks-standby:
 
 start-left-for-standby:
   harm: guest start runs a guest at home that has left for the standby
-  file: guests/power.py
+  file: features/guests/power.py
   text: 'self._refuse_other_site()'
   instead: 'pass'
   tests:
@@ -1721,7 +1721,7 @@ start-left-for-standby:
 
 pull-over-guest:
   harm: a pull overwrites the disks of a guest that the standby has taken
-  file: site/pull.py
+  file: features/site/pull.py
   text: 'if replica.state not in (REPLICA, TAKING):'
   instead: 'if False:'
   tests:
@@ -1729,7 +1729,7 @@ pull-over-guest:
 
 pull-goes-backward:
   harm: a pull replaces a replica by an older backup
-  file: site/pull.py
+  file: features/site/pull.py
   text: 'if site_pull.is_backward(replica, backups, backup):'
   instead: 'if False:'
   tests:
@@ -1737,7 +1737,7 @@ pull-goes-backward:
 
 way-back-known-base:
   harm: the way back writes differences onto a disk that was replaced, and starts the guest on it
-  file: site/home_disks.py
+  file: features/site/home_disks.py
   text: 'judge_mark(before, now) in trusted or self._compare(own, old, target, disk)'
   instead: 'True'
   tests:
@@ -1745,7 +1745,7 @@ way-back-known-base:
 
 pull-known-base:
   harm: a replica that was written to stays wrong, and a switch starts it
-  file: site/replica_checks.py
+  file: features/site/replica_checks.py
   text: 'standby.judge_disks(replica) in trusted'
   instead: 'True'
   tests:
@@ -1753,7 +1753,7 @@ pull-known-base:
 
 lost-written-replica:
   harm: a switch after a loss starts a replica that was written to
-  file: site/replica_checks.py
+  file: features/site/replica_checks.py
   text: 'if verdict == WRITTEN or standby.find(replica.guest).damage:'
   instead: 'if False:'
   tests:
@@ -1761,7 +1761,7 @@ lost-written-replica:
 
 switch-recorded-with-guest:
   harm: what a guest has written after an interrupted switch is taken for damage, and overwritten
-  file: site/cluster_standby.py
+  file: features/site/cluster_standby.py
   text: '.replace(state=TAKEN, stage=STARTED)'
   instead: '.replace()'
   tests:
@@ -1769,7 +1769,7 @@ switch-recorded-with-guest:
 
 replica-disk-of-guest:
   harm: a pull writes to a disk that a guest of the standby has
-  file: site/cluster_standby.py
+  file: features/site/cluster_standby.py
   text: 'if is_named(disk, stored.xml):'
   instead: 'if False:'
   tests:
@@ -1777,7 +1777,7 @@ replica-disk-of-guest:
 
 back-shared-disk:
   harm: the way back overwrites a disk that other guests write to at home
-  file: site/home_disks.py
+  file: features/site/home_disks.py
   text: 'if disks[target].is_shareable:'
   instead: 'if False:'
   tests:
@@ -1785,7 +1785,7 @@ back-shared-disk:
 
 earlier-point-namesake:
   harm: a guest goes back to the backup of an earlier guest of its name
-  file: site/earlier_point.py
+  file: features/site/earlier_point.py
   text: 'if not is_same_guest(backup.uuid, replica.uuid):'
   instead: 'if False:'
   tests:
@@ -1793,7 +1793,7 @@ earlier-point-namesake:
 
 switch-pulls-namesake:
   harm: a switch overwrites its site replica with another guest of that name
-  file: site/pull.py
+  file: features/site/pull.py
   text: 'if replica.state != REPLICA and uuid not in ("", replica.uuid):'
   instead: 'if False:'
   tests:
@@ -1801,7 +1801,7 @@ switch-pulls-namesake:
 
 earlier-point-left-out-disk:
   harm: a guest is shut down to go back to an earlier point, which is then refused
-  file: site/earlier_point.py
+  file: features/site/earlier_point.py
   text: 'if xml := standby.read_definition(replica):'
   instead: 'if False:'
   tests:
@@ -1811,7 +1811,7 @@ earlier-point-left-out-disk:
 
 shutdown-hold-needs-quorum:
   harm: a node without quorum writes its hold, and undoes the changes of the others
-  file: power/node_shutdown.py
+  file: features/power/node_shutdown.py
   text: 'if self._is_quorate:'
   instead: 'if True:'
   tests:
@@ -1819,7 +1819,7 @@ shutdown-hold-needs-quorum:
 
 drain-holds-no-guest:
   harm: the guests of a node that dies in its drain start on no node
-  file: power/node_shutdown.py
+  file: features/power/node_shutdown.py
   text: 'self._hold({})'
   instead: 'self._hold(dict.fromkeys(self._leaving, ""))'
   tests:
@@ -1827,7 +1827,7 @@ drain-holds-no-guest:
 
 standby-votes:
   harm: one empty UPS shuts the whole cluster down while another node is in standby
-  file: power/shutdown.py
+  file: features/power/shutdown.py
   text: 'by_node, states, online)'
   instead: 'by_node, states, usable)'
   tests:
@@ -1835,7 +1835,7 @@ standby-votes:
 
 hold-comes-first:
   harm: the guests of a node that dies at the beginning of a shutdown start on another, to be stopped there
-  file: power/node_shutdown.py
+  file: features/power/node_shutdown.py
   text: 'self._hold_guests, self._wait_for_other_work,'
   instead: 'self._wait_for_other_work,'
   tests:
@@ -1843,7 +1843,7 @@ hold-comes-first:
 
 joining-node-is-told:
   harm: a node that boots during a shutdown stays on, and starts all guests
-  file: power/node_shutdown.py
+  file: features/power/node_shutdown.py
   text: 'self._joining.tell()'
   instead: 'pass'
   tests:
@@ -1851,21 +1851,21 @@ joining-node-is-told:
 
 lone-node-tells-nobody:
   harm: the empty UPS of a node whose Pacemaker is stopped shuts the whole cluster down
-  file: power/node_shutdown.py
+  file: features/power/node_shutdown.py
   text: ' and (self._has_held or self._request.others)'
   tests:
     - sim/test_dead_owners.py::test_a_node_whose_own_ups_fails_while_its_pacemaker_is_stopped_takes_no_other_along
 
 late-node-decides-again:
   harm: a node that boots on its own empty battery shuts the whole cluster down
-  file: power/node_shutdown.py
+  file: features/power/node_shutdown.py
   text: ' self._decide_again,'
   tests:
     - sim/test_dead_owners.py::test_a_node_that_joins_after_its_upsmon_has_called_decides_then
 
 hold-has-owner:
   harm: the timer lets guests start on nodes that are about to go off
-  file: power/leftovers.py
+  file: features/power/leftovers.py
   text: ' and not _has_owner(host, root, status)'
   tests:
     - sim/test_dead_owners.py::test_a_hold_stays_while_a_node_that_has_stopped_its_pacemaker_is_still_on
@@ -1894,7 +1894,7 @@ transient-standby-outlasts-loss:
 
 rest-before-own-backup:
   harm: a backup is late because its timer rests
-  file: backup/timer_run.py
+  file: features/backup/timer_run.py
   text: '<= at for guest in own)'
   instead: '<= at for guest in ())'
   tests:
@@ -1902,7 +1902,7 @@ rest-before-own-backup:
 
 rest-ends-with-backup:
   harm: the job of a killed backup stays while the timer rests
-  file: backup/node_work.py
+  file: features/backup/node_work.py
   text: 'timer_rest.end_rest(host, timer_rest.BACKUP)'
   instead: 'pass'
   tests:
@@ -1910,7 +1910,7 @@ rest-ends-with-backup:
 
 rest-before-put-off-snapshot:
   harm: a snapshot that had to wait is left out
-  file: snapshots/snapshot_timer.py
+  file: features/snapshots/snapshot_timer.py
   text: ' or self._is_put_off or '
   instead: ' or '
   tests:
@@ -1926,7 +1926,7 @@ power-on-note-stays:
 
 timer-in-doubt-works:
   harm: backups and snapshots stop without a word for a description that this node cannot read
-  file: description/stored_description.py
+  file: cluster/description/stored_description.py
   text: '        return [HAS_SITE]'
   instead: '        return [LACKS + section for section in TIMED_SECTIONS]'
   tests:
@@ -1934,15 +1934,15 @@ timer-in-doubt-works:
 
 apply-compares-meaning:
   harm: cluster apply restarts a guest or an address for another spelling of a value
-  file: apply/apply_plan.py
+  file: features/apply/apply_plan.py
   text: 'is_same_parameter=is_same_parameter'
   instead: 'is_same_parameter=lambda *_values: None'
   tests:
-    - unit/apply/test_parameter_meaning.py::test_apply_leaves_another_spelling_and_follows_a_later_change
+    - unit/features/apply/test_parameter_meaning.py::test_apply_leaves_another_spelling_and_follows_a_later_change
 
 ups-on-battery-is-not-well:
   harm: status says well while the nodes run on their batteries
-  file: status/power_status.py
+  file: actions/status/power_status.py
   text: 'if not state.is_on_battery:'
   instead: 'if True:'
   tests:
@@ -1950,7 +1950,7 @@ ups-on-battery-is-not-well:
 
 after-orders-no-starts:
   harm: a guest waits for every failing start of the one that it comes after, and not for five minutes
-  file: description/configuration/resources.py
+  file: cluster/description/configuration/resources.py
   text: 'order = Order(id="", first_action="stop"'
   instead: 'order = Order(id="", first_action="start"'
   tests:
@@ -1958,33 +1958,33 @@ after-orders-no-starts:
 
 cold-start-accepts-loss:
   harm: cluster start --without promotes a stale replica without --accept-loss
-  file: power/lone_replicas.py
+  file: features/power/lone_replicas.py
   text: 'elif not accepts_loss:'
   instead: 'elif False:'
   tests:
-    - unit/power/test_start_without.py::test_no_loss_is_accepted_unasked
+    - unit/features/power/test_start_without.py::test_no_loss_is_accepted_unasked
 
 cold-start-node-answers:
   harm: cluster start --without declares a node dead that may run guests
-  file: power/cold_start.py
+  file: features/power/cold_start.py
   text: "if self._is_answering(node):\n            raise"
   instead: "if False:\n            raise"
   tests:
-    - unit/power/test_start_without.py::test_a_node_that_answers_is_not_switched_off
+    - unit/features/power/test_start_without.py::test_a_node_that_answers_is_not_switched_off
 
 cold-start-power-is-off:
   harm: a node counts as dead that its fence device has not switched off
-  file: power/missing_nodes.py
+  file: features/power/missing_nodes.py
   text: 'if power != wanted:'
   instead: 'if False:'
   tests:
-    - unit/power/test_start_without.py::test_a_device_that_claims_success_is_asked_again
+    - unit/features/power/test_start_without.py::test_a_device_that_claims_success_is_asked_again
 
 # -------------------------------------------------------------------------------------------- updates and drills
 
 update-gates:
   harm: an update takes a node from a cluster that cannot spare it
-  file: update/runner.py
+  file: features/update/runner.py
   text: 'if closed:'
   instead: 'if False:'
   tests:
@@ -1992,7 +1992,7 @@ update-gates:
 
 update-node-empty:
   harm: an update reboots a node on which a guest still runs
-  file: update/guest_moves.py
+  file: features/update/guest_moves.py
   text: 'if remaining:'
   instead: 'if False:'
   tests:
@@ -2000,7 +2000,7 @@ update-node-empty:
 
 update-keeps-quorum:
   harm: an update stops a node without which the others have no quorum
-  file: update/runner.py
+  file: features/update/runner.py
   text: 'problem = update_plan.find_quorum_problem(self.host, name)'
   instead: 'problem = ""'
   tests:
@@ -2018,19 +2018,19 @@ gate-two-replicas:
 
 import-source-runs:
   harm: a guest that runs on Proxmox is imported, and then runs twice
-  file: imports/sources.py
+  file: features/imports/sources.py
   text: 'if status != "stopped":'
   instead: 'if False:'
   tests:
-    - unit/imports/test_sources.py::test_a_guest_of_proxmox_must_be_off
+    - unit/features/imports/test_sources.py::test_a_guest_of_proxmox_must_be_off
 
 import-vmware-runs:
   harm: a guest that runs on VMware is imported, and then runs twice
-  file: imports/sources.py
+  file: features/imports/sources.py
   text: 'if name.lower().endswith((".lck", ".vswp")):'
   instead: 'if False:'
   tests:
-    - unit/imports/test_sources.py::test_a_guest_of_vmware_must_be_off
+    - unit/features/imports/test_sources.py::test_a_guest_of_vmware_must_be_off
 
 import-unbootable:
   harm: an import ends well, and its guest finds nothing to boot
@@ -2038,11 +2038,11 @@ import-unbootable:
   text: 'raise _unbootable(machine, contents, chances)'
   instead: 'pass'
   tests:
-    - unit/imports/test_boot.py::test_a_guest_whose_disks_cannot_boot_is_refused
+    - unit/features/imports/test_boot.py::test_a_guest_whose_disks_cannot_boot_is_refused
 
 import-other-order:
   harm: an import with another boot disk continues the copy of one disk with the data of another
-  file: imports/guest_import.py
+  file: features/imports/guest_import.py
   text: 'if is_moved and self._stamp else'
   instead: 'if False else'
   tests:
@@ -2050,7 +2050,7 @@ import-other-order:
 
 import-source-changed:
   harm: an import keeps a copy of a source that was written meanwhile
-  file: imports/guest_import.py
+  file: features/imports/guest_import.py
   text: 'if self._source.query_stamp() != self._stamp:'
   instead: 'if False:'
   tests:
@@ -2058,7 +2058,7 @@ import-source-changed:
 
 repeated-source-changed:
   harm: a second import ends well, and the guest has the data of the first
-  file: changes/pool_guest.py
+  file: actions/guest_config/pool_guest.py
   text: 'if stamp != now else ""'
   instead: 'if False else ""'
   tests:
@@ -2066,7 +2066,7 @@ repeated-source-changed:
 
 repeated-other-arguments:
   harm: an import or a restore with other arguments ends well, and has ignored them
-  file: changes/pool_guest.py
+  file: actions/guest_config/pool_guest.py
   text: 'if self._has_other_arguments(disk):'
   instead: 'if False:'
   tests:
@@ -2074,7 +2074,7 @@ repeated-other-arguments:
 
 repeated-clone-of-running:
   harm: a second clone of a running guest does not say that it has the data of the first
-  file: guests/clone.py
+  file: features/guests/clone.py
   text: 'guest.find_added('
   instead: 'guest.set_source("", "same") or guest.find_added('
   tests:
@@ -2082,7 +2082,7 @@ repeated-clone-of-running:
 
 repeated-rename:
   harm: guest rename ends well, and has only finished the renaming of a guest that is gone
-  file: operations/unfinished.py
+  file: actions/command_frame/unfinished.py
   text: 'if live.records.resource(guest) is not None:'
   instead: 'if True:'
   tests:
@@ -2090,7 +2090,7 @@ repeated-rename:
 
 second-guest-stays-stopped:
   harm: a clone, or a second guest from a backup, answers at the addresses of its origin
-  file: changes/guest_networks.py
+  file: actions/guest_config/guest_networks.py
   text: 'if all(choose_network(network, networks) is not None for network in list_networks(xml)):'
   instead: 'if True:'
   tests:
@@ -2098,27 +2098,27 @@ second-guest-stays-stopped:
 
 import-backing-file:
   harm: an imported image reads a file of this host as its backing file
-  file: imports/source_disks.py
+  file: features/imports/source_disks.py
   text: 'if any(head[8:16]):'
   instead: 'if False:'
   tests:
-    - unit/imports/test_sources.py::test_an_image_with_a_backing_file_is_refused_before_qemu_opens_it
+    - unit/features/imports/test_sources.py::test_an_image_with_a_backing_file_is_refused_before_qemu_opens_it
 
 old-host-starts-unasked:
   harm: cluster start --without switches off the node with the newer data, and changes the cluster, before anybody has seen the loss
-  file: power/cold_start.py
+  file: features/power/cold_start.py
   text: '        if is_refused:'
   instead: '        if False:'
   tests:
-    - unit/power/test_start_without.py::test_a_loss_that_is_not_accepted_ends_the_start_before_any_change
+    - unit/features/power/test_start_without.py::test_a_loss_that_is_not_accepted_ends_the_start_before_any_change
 
 one-device-waits:
   harm: the delays of two power strips use up priority-fencing-delay, and a split switches both hosts off
-  file: description/configuration/fence_devices.py
+  file: cluster/description/configuration/fence_devices.py
   text: 'if device.id == _find_delayed(description) and'
   instead: 'if _find_delayed(description) and device.node == description.nodes[0].name and'
   tests:
-    - unit/check/test_racks.py::test_nothing_is_wrong_with_the_usual_racks_and_one_device_waits
+    - unit/cluster/check/test_racks.py::test_nothing_is_wrong_with_the_usual_racks_and_one_device_waits
 
 both-hosts-off:
   harm: the nodes of a pair switch each other off when their only switch comes back
@@ -2195,7 +2195,7 @@ start-other-disk:
 
 add-local-disk:
   harm: a disk that each node has for itself is taken for shared
-  file: admission/same_things.py
+  file: actions/admission/same_things.py
   text: 'if len(allowed) < 2:'
   instead: 'if True:'
   tests:
@@ -2243,7 +2243,7 @@ port-unknown-vlans:
 
 secret-differs:
   harm: a guest is added although one node has a wrong passphrase
-  file: admission/same_things.py
+  file: actions/admission/same_things.py
   text: 'if digest != digests[first]'
   instead: 'if False'
   tests:
@@ -2251,7 +2251,7 @@ secret-differs:
 
 history-after-migration:
   harm: Pacemaker restarts a migrated guest when its node writes its history anew
-  file: migration/supervision.py
+  file: features/migration/supervision.py
   text: 'ended_migrations.forget(context.host, lambda _entry: True)'
   instead: 'pass'
   tests:
@@ -2291,7 +2291,7 @@ monitor-alone-is-no-stop:
 
 stop-after-migration-hidden:
   harm: a guest that has arrived is restarted if its source is lost in the stop there
-  file: migration/pacemaker_move.py
+  file: features/migration/pacemaker_move.py
   text: 'move_constraint.hide_pending_stops(root, guest.name, guest.primary_roles)'
   instead: 'pass'
   tests:
@@ -2307,10 +2307,10 @@ lone-promotion-allows-one-primary:
 
 split-drill-needs-a-primary:
   harm: the drill marks a replica that nobody has promoted, and DRBD copies it over its peer
-  file: drill/faults/storage.py
+  file: features/drill/faults/storage.py
   text: ' if any(peer.role == PRIMARY for peer in replica.peers)'
   tests:
-    - unit/drill/faults/test_single_faults.py
+    - unit/features/drill/faults/test_single_faults.py
 
 watch-waits-for-migration:
   harm: the watch aborts a transition in which a guest on DRBD is half moved, which restarts it
@@ -2322,7 +2322,7 @@ watch-waits-for-migration:
 
 guest-change-lasts:
   harm: a command on a guest ends with 0 although its change was made in the part of a split that is fenced
-  file: changes/guest_store.py
+  file: actions/guest_config/guest_store.py
   text: '            safety.confirm_majority(host)'
   instead: '            pass'
   tests:
@@ -2330,7 +2330,7 @@ guest-change-lasts:
 
 drill-standby-needs-quorum:
   harm: a node that is cut off takes a drill's drain for reverted, and the target stays in standby
-  file: drill/revert.py
+  file: features/drill/revert.py
   text: 'if status is not None and not status.has_majority:'
   instead: 'if False:'
   tests:
@@ -2346,7 +2346,7 @@ stopped-replica-is-not-promoted:
 
 dry-run-promotes-nothing:
   harm: a dry run promotes a stopped guest's disk, which holds up its start and outdates a peer that is away
-  file: pools/held_disks.py
+  file: actions/pools/held_disks.py
   text: 'if not held or is_dry_run():'
   instead: 'if not held:'
   tests:
@@ -2354,7 +2354,7 @@ dry-run-promotes-nothing:
 
 exclusion-outlasts-guest:
   harm: the removal of a guest takes away the constraint that keeps a stale replica from promotion
-  file: guests/remove.py
+  file: features/guests/remove.py
   text: '    _keep_drbd_exclusions(root, name)'
   instead: '    pass'
   tests:
@@ -2362,7 +2362,7 @@ exclusion-outlasts-guest:
 
 replica-stops-after-guest:
   harm: a standby stops a replica below a guest whose migration has failed, and the node is fenced
-  file: description/configuration/resources.py
+  file: cluster/description/configuration/resources.py
   text: 'then=clone, then_action="stop",'
   instead: 'then=clone, then_action="stop", kind="Optional",'
   tests:
@@ -2370,7 +2370,7 @@ replica-stops-after-guest:
 
 tie-outlasts-definition:
   harm: a guest is untied from a disk that its QEMU has open, and a standby gets its node fenced
-  file: changes/open_disks.py
+  file: actions/guest_config/open_disks.py
   text: 'return list_named(xml, resources).intersection(disks)'
   instead: 'return set()'
   tests:
@@ -2378,7 +2378,7 @@ tie-outlasts-definition:
 
 conversion-needs-all-nodes:
   harm: a node of an earlier release starts a converted guest without promoting its disks
-  file: apply/conversion.py
+  file: features/apply/conversion.py
   text: '*_node_errors(host, status), '
   instead: ''
   tests:
@@ -2386,7 +2386,7 @@ conversion-needs-all-nodes:
 
 restore-leaves-origins-drbd:
   harm: a restored guest promotes the DRBD disks of its origin, which then cannot start on another node
-  file: repositories/stored_fields.py
+  file: actions/backup_store/stored_fields.py
   text: 'if place == f"options.{primary_role.PARAMETER}":'
   instead: 'if False:'
   tests:
@@ -2402,7 +2402,7 @@ rest-ends-with-its-life:
 
 addresses-inherited:
   harm: a removed card moves the others, and the guest is without its network after its next start
-  file: admission/device_addresses.py
+  file: actions/admission/device_addresses.py
   text: 'known = _let_libvirt_choose(host, record(host, known, running), running)'
   instead: 'known = _let_libvirt_choose(host, known, "")'
   tests:
@@ -2426,7 +2426,7 @@ passthrough-unequal:
 
 image-in-a-drive:
   harm: image remove deletes an image that a guest has in its drive
-  file: images/remove.py
+  file: actions/images/remove.py
   text: '_refuse_used(name, listed.guests)'
   instead: 'pass'
   tests:
@@ -2434,7 +2434,7 @@ image-in-a-drive:
 
 image-copy-digest:
   harm: a node keeps a damaged or cut-off copy of an image
-  file: images/node_copies.py
+  file: actions/images/node_copies.py
   text: 'if draft.sha256 == image.sha256:'
   instead: 'if True:'
   tests:
@@ -2442,7 +2442,7 @@ image-copy-digest:
 
 image-only-deleted-on-order:
   harm: the nodes delete all images when the configuration is new, or an old one
-  file: images/catch_up.py
+  file: actions/images/catch_up.py
   text: 'own_properties.read_notes(live.records, catalog.REMOVED, here)'
   instead: 'own_copies.list_sizes(host).keys() - {each.file for each in catalog.read(live.records).values()}'
   tests:
@@ -2450,7 +2450,7 @@ image-only-deleted-on-order:
 
 image-of-a-user-stays:
   harm: guest create removes a user's image that has the name of its own copy
-  file: guests/install_media.py
+  file: features/guests/install_media.py
   text: '(image.name, image.made_for) == (name, guest)'
   instead: 'image.name == name'
   tests:
@@ -2466,7 +2466,7 @@ installer-not-restarted:
 
 boot-once-not-undone:
   harm: after guest undo, a failover boots the installer in the guest's drive
-  file: guests/undo.py
+  file: features/guests/undo.py
   text: 'if not boot_order.read_boot_once(current.xml):'
   instead: 'if False:'
   tests:
@@ -2481,7 +2481,7 @@ waiting-without-texts:
 
 installation-not-ended-by-a-stop:
   harm: guest create takes a colleague's stop for the end of an installation, and starts the guest again
-  file: guests/installation.py
+  file: features/guests/installation.py
   text: 'if ending and not _is_being_stopped(host, name):'
   instead: 'if ending:'
   tests:
@@ -2505,11 +2505,11 @@ watcher-without-secrets:
 
 copied-file-private:
   harm: every user of the node reads a file that was copied out of a backup
-  file: restore/single_files.py
+  file: features/restore/single_files.py
   text: 'mode & stat.S_IRWXU'
   instead: 'mode'
   tests:
-    - unit/restore/test_single_files.py::test_a_dry_run_copies_nothing_and_refuses_what_the_copy_refuses
+    - unit/features/restore/test_single_files.py::test_a_dry_run_copies_nothing_and_refuses_what_the_copy_refuses
 
 rename-by-uuid:
   harm: a rename gives another guest's backups to the new name, and a restore its disk
@@ -2529,7 +2529,7 @@ keep-by-uuid:
 
 keep-last-of-home:
   harm: the standby removes the last backup with its home's description and definitions
-  file: backup/removal.py
+  file: features/backup/removal.py
   text: 'needed.update({each.guest: each.id for each in of_home}.values())'
   instead: 'pass'
   tests:
@@ -2537,7 +2537,7 @@ keep-last-of-home:
 
 half-switched-guest-is-told:
   harm: a guest whose switch was killed after its start runs at both sites, and neither says so
-  file: site/double_run.py
+  file: features/site/double_run.py
   text: '(each.state != TAKING or standby.is_guest(each))'
   instead: 'each.state != TAKING'
   tests:
@@ -2545,7 +2545,7 @@ half-switched-guest-is-told:
 
 moved-guest-stays-stopped:
   harm: a restore at its old home starts a guest that runs at the standby site for good
-  file: site/watch.py
+  file: features/site/watch.py
   text: 'if any(reply.has_moved for reply in replies):'
   instead: 'if False:'
   tests:
@@ -2553,7 +2553,7 @@ moved-guest-stays-stopped:
 
 earlier-point-keeps-newest:
   harm: the newest data expire after a switch to an earlier point, or a restore takes them for the guest's
-  file: site/earlier_point.py
+  file: features/site/earlier_point.py
   text: 'catalog.set_aside_since(self.own, last, backup.at)'
   instead: 'pass'
   tests:
@@ -2561,7 +2561,7 @@ earlier-point-keeps-newest:
 
 lost-estimate:
   harm: a switch after a loss loses more than it has printed
-  file: site/lost.py
+  file: features/site/lost.py
   text: 'max(age_s(replica, state.pull, now), 1.0) if is_behind else 0.0'
   instead: '1.0 if is_behind else 0.0'
   tests:
@@ -2570,7 +2570,7 @@ lost-estimate:
 
 watch-reports-twice:
   harm: a guest runs at both sites, and the home says nothing
-  file: site/watch.py
+  file: features/site/watch.py
   text: '_report_twice(cluster, result) if result.is_answered else ()'
   instead: '()'
   tests:
@@ -2579,7 +2579,7 @@ watch-reports-twice:
 
 pull-follows-renames:
   harm: a guest that was renamed is no longer pulled
-  file: site/pull_round.py
+  file: features/site/pull_round.py
   text: 'self._follow_renames(self._rename if is_real else self._plan_rename)'
   instead: 'dict[str, str]()'
   tests:
@@ -2588,7 +2588,7 @@ pull-follows-renames:
 
 undrain-waits-for-migrations:
   harm: a guest is restarted because its node leaves standby while it migrates away
-  file: migration/drain.py
+  file: features/migration/drain.py
   text: '_wait_for_leaving_guests(context, say)'
   instead: 'pass'
   tests:

@@ -18,7 +18,7 @@ backup: {{{{{settings}}}}}
 
 STORE = """\
 import sys
-from kvmha.description import stored_description
+from kvmha.cluster.description import stored_description
 from kvmha.host import Host
 from kvmha.policy.backup_records import BLOCK
 from kvmha.tools.pacemaker import cib

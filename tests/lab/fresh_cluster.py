@@ -21,7 +21,7 @@ YAML = "/root/cluster.yaml"
 # commands that are not counted come second.
 MORTAL = """\
 import os, sys
-from kvmha.apply.host_files import MARK
+from kvmha.features.apply.host_files import MARK
 from kvmha.cli.main import main
 from kvmha.host import Host
 

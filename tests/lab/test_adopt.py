@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kvmha.description import cluster_yaml
+from kvmha.cluster.description import cluster_yaml
 from kvmha.host import Host
 from kvmha.lab.failover_observer import FailoverObserver
 from kvmha.policy.failover_timeline import longest_gap

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kvmha.apply import apply_plan, difference_commands
-from kvmha.description import cluster_yaml
+from kvmha.cluster.description import cluster_yaml
+from kvmha.features.apply import apply_plan, difference_commands
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from tests.lab.fresh_cluster import HELD, YAML, assert_never_unfenced, bare_nodes

@@ -21,7 +21,7 @@ CONFIG, DISK = f"{STORAGE}/{GUEST}.xml", f"{STORAGE}/{GUEST}.qcow2"
 # As the verb does it, but for the settings and the records of the cluster.
 BACK_UP = f"""\
 import sys
-from kvmha.backup.run import back_up_guest
+from kvmha.features.backup.run import back_up_guest
 from kvmha.host import Host
 from kvmha.policy.backup_plan import BackupSettings
 settings = BackupSettings(repository="{STORAGE}/repository", password_file="{STORAGE}/password")
@@ -29,8 +29,8 @@ print(back_up_guest(Host(), settings, "{GUEST}").id)
 """
 
 RESTORE = f"""\
-from kvmha.repositories.stored_disks import restore_disk
-from kvmha.repositories.catalog import find_backups
+from kvmha.actions.backup_store.stored_disks import restore_disk
+from kvmha.actions.backup_store.catalog import find_backups
 from kvmha.host import Host
 from kvmha.tools.restic import Restic
 restic = Restic(Host(), "{STORAGE}/repository", "{STORAGE}/password")

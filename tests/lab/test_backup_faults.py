@@ -152,7 +152,7 @@ def test_the_offsite_copy_is_restored_when_the_first_repository_is_gone(guest):
     guest.back_up()
     # The lock of a node that lost its power would keep old backups from being removed, for half an hour.
     guest.cluster.run(SERVER, "restic", "unlock", "--remove-all", "--repo", f"{FOLDER}/first", "--password-file", KEY)
-    imports = "from kvmha.backup.maintenance import maintain_repositories; from kvmha.host import Host"
+    imports = "from kvmha.features.backup.maintenance import maintain_repositories; from kvmha.host import Host"
     maintenance = f"{imports}; print(maintain_repositories(Host()))"
     for node in guest.cluster.nodes:
         assert guest.cluster.run(node, "/usr/bin/python3", "-c", maintenance, timeout=600).out == "()\n"

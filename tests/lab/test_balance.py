@@ -7,14 +7,14 @@ import os
 
 import pytest
 
-from kvmha.migration.balance import PROPERTY
+from kvmha.features.migration.balance import PROPERTY
 from kvmha.nodes.lock import LOCK_FILE
 from tests.lab.guest_migration import hear
 
 BRIEFLY = """\
 import sys
 from kvmha.cli.main import main
-from kvmha.migration import balance
+from kvmha.features.migration import balance
 balance.SAMPLE_S, balance.SAMPLES = 3.0, 3
 sys.exit(main(sys.argv[1:]))
 """

@@ -7,7 +7,7 @@ import json
 HOLDER = """\
 import time
 from kvmha.host import Host
-from kvmha.operations.frame import operate
+from kvmha.actions.command_frame.frame import operate
 
 with operate(Host(), "disk move", "web1", "a \\"b' <c>"):
     time.sleep(300)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import re
 
-from kvmha import check as lint
-from kvmha.check.rule import NODES
+from kvmha.cluster import check as lint
+from kvmha.cluster.check.rule import NODES
 from kvmha.lab.cluster_setup import NODE_FOLDER
 from tests.lab.story_lab import LONG_TOKEN_MS
 

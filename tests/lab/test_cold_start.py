@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from kvmha.gather.cluster_source import DESCRIPTION
+from kvmha.cluster.state.cluster_source import DESCRIPTION
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
 from kvmha.lab import network

@@ -9,11 +9,11 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.drill import catalogue, drill_statistics, faults
-from kvmha.gather import preconditions
+from kvmha.cluster.downtime import drill_store, outage_history
+from kvmha.cluster.downtime.drill_records import GUEST, NODE
+from kvmha.cluster.state import preconditions
+from kvmha.features.drill import catalogue, drill_statistics, faults
 from kvmha.lab.guest import domain_xml
-from kvmha.outages import drill_store, outage_history
-from kvmha.outages.drill_records import GUEST, NODE
 from kvmha.record import plain
 from tests import browser
 from tests.lab.story_lab import note_time
@@ -88,7 +88,7 @@ def phases(outcome, subject):
 AT_ONCE = """\
 import sys
 from kvmha.cli.main import main
-from kvmha.incidents import writer
+from kvmha.features.incidents import writer
 writer.DELAY_S = writer.REPEAT_S = 0.0
 sys.exit(main())
 """

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from kvmha.drill import catalogue, faults
-from kvmha.outages import drill_store
-from kvmha.outages.drill_records import CLUSTER, LEFT
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import CLUSTER, LEFT
+from kvmha.features.drill import catalogue, faults
 from kvmha.tools.pacemaker.cib import move_constraint
 from tests.lab.test_drill import GATES, RUNNER, TARGET, drill, fencing_tried
 

@@ -30,9 +30,9 @@ DATA_BYTES = (64 << 20) + 4096
 
 STILL = """\
 import os, sys
-from kvmha.admission.author import find_author
-from kvmha.guests import clone_origin
-from kvmha.changes.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.actions.admission.author import find_author
+from kvmha.features.guests import clone_origin
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.host import Host
 
 host, clone_origin.PAUSE_LIMITS_S = Host(), (6, 60)

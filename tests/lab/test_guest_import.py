@@ -31,7 +31,7 @@ KILLED = """\
 import os, signal, sys
 from kvmha.cli.main import main
 from kvmha.host import Host
-from kvmha.imports import imported_disks
+from kvmha.features.imports import imported_disks
 
 class Dying(Host):
     left = 2

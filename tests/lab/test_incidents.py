@@ -17,7 +17,7 @@ REPORT_LIMIT = 190.0
 REPORT_NOW = """\
 import sys
 from kvmha.cli.main import main
-from kvmha.incidents import writer
+from kvmha.features.incidents import writer
 writer.DELAY_S = writer.REPEAT_S = 0.0
 writer._is_coordinator = lambda host, status: True
 sys.exit(main(["incidents", "--write"]))

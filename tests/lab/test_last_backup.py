@@ -26,8 +26,8 @@ mkdir -p {FOLDER}
 
 CALL = f"""\
 import sys
-from kvmha.backup import last_backup
-from kvmha.repositories import cluster_records
+from kvmha.features.backup import last_backup
+from kvmha.actions.backup_store import cluster_records
 from kvmha.host import Host
 host = Host()
 settings, say = cluster_records.read_known(host).settings, lambda text: print(text, file=sys.stderr)

@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from kvmha.metrics.shared_answer import FRESH_S
-from kvmha.metrics.table import COLLECTORS
+from kvmha.features.metrics.shared_answer import FRESH_S
+from kvmha.features.metrics.table import COLLECTORS
 from tests.lab import monitoring
 from tests.lab.story_lab import note_time
 

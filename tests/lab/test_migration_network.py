@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from tests.lab.guest_migration import GUEST, NODE, TARGET, begin_move, call, hear, log, when_memory_flows
 
 DESCRIPTION = """\

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from kvmha.features.reconcile import retries
 from kvmha.lab import guest
-from kvmha.watch import retries
 from tests.lab import invariants, small_guests
 from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool, remove_guests  # noqa: F401
 from tests.lab.shared_folder import share

@@ -7,9 +7,9 @@ import os
 
 import pytest
 
-from kvmha.apply.new_cluster_by_ssh import WRITE_CONF
-from kvmha.apply.quorum_device import CONNECT
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
+from kvmha.features.apply.new_cluster_by_ssh import WRITE_CONF
+from kvmha.features.apply.quorum_device import CONNECT
 from kvmha.host import Host
 from kvmha.lab import image, network
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool, qdevice_certificates

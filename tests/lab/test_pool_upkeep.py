@@ -11,8 +11,8 @@ import time
 
 import pytest
 
+from kvmha.actions.pools.stored_samples import LATEST
 from kvmha.policy.pools import DELETING, KEPT_S
-from kvmha.pools.stored_samples import LATEST
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.lab import shared_folder, small_guests
@@ -23,7 +23,7 @@ FOLDER, DESCRIPTION = "/srv/upkeep", "/etc/kvmha/cluster.yaml"
 EDIT = """\
 import json, sys
 from kvmha.host import Host
-from kvmha.pools.live_pools import open_pools
+from kvmha.actions.pools.live_pools import open_pools
 pools = open_pools(Host(), print)
 for guest, changes in json.loads(sys.argv[1]).items():
     disk = pools.disks.get(f"{guest}-vda")

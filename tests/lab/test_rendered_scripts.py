@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.lab import cluster_setup, root_ssh
 from kvmha.tools.pacemaker import first_cib
 from tests.lab.fresh_cluster import bare_nodes

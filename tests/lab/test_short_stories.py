@@ -8,7 +8,7 @@ import re
 import pytest
 import yaml
 
-from kvmha.description import cluster_yaml
+from kvmha.cluster.description import cluster_yaml
 from kvmha.lab.cluster_setup import NODE_FOLDER
 from kvmha.tools.domain import drives, interfaces
 from kvmha.tools.pacemaker import cib

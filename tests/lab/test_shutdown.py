@@ -8,8 +8,8 @@ import re
 
 import pytest
 
+from kvmha.features.power.shutdown import MARK, UNIT
 from kvmha.lab.cluster_setup import NODE_FOLDER
-from kvmha.power.shutdown import MARK, UNIT
 from kvmha.tools.pacemaker.cib import shutdown_hold
 from tests.lab.cluster_backups import STORE
 from tests.lab.node_packages import unpack_packages

@@ -10,11 +10,11 @@ import os
 
 import pytest
 
+from kvmha.features.reconcile import run
 from kvmha.host import Host
 from kvmha.lab.plan import make_plan
 from kvmha.tools.pacemaker import cib, first_cib
 from kvmha.tools.pacemaker.cib import stale_history
-from kvmha.watch import run
 from tests.lab import invariants
 from tests.lab.conftest import Cluster
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab

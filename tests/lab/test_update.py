@@ -32,7 +32,7 @@ FILL_BOOT = 'mount -t tmpfs -o size=8M tmpfs /boot && head -c 6M /dev/zero > "/b
 IMPATIENT = """\
 import sys
 from kvmha.cli.main import main
-from kvmha.update import node_boot
+from kvmha.features.update import node_boot
 node_boot.BOOT_LIMIT_S = 60.0
 sys.exit(main())
 """

@@ -23,7 +23,7 @@ GUARDS = "tests/guards"
 DEBIAN_13 = "tests/lab/stories.py"
 """Stands among them for the stories on nodes of Debian 13, and the tests of backups with its restic."""
 
-WITH_RESTIC = ("tests/backups", "tests/site", "tests/unit/backup/test_store.py")
+WITH_RESTIC = ("tests/backups", "tests/site", "tests/unit/features/backup/test_store.py")
 WITH_RESTIC_SLOW = "tests/backups/test_refusing_servers.py"
 
 ROOTLESS, SYSTEM, CONTAINERS, DRBD = KINDS = ("rootless", "system", "containers", "drbd")

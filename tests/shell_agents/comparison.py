@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
-from kvmha.adopt import adopt_parameters
-from kvmha.adopt.differences import DIFFERENCES
+from kvmha.features.adopt import adopt_parameters
+from kvmha.features.adopt.differences import DIFFERENCES
 from tests.contract.namespaces import CHECKOUT, PYTHON, Machine
-from tests.unit.adopt.adopt_cluster import KNOWN
+from tests.unit.features.adopt.adopt_cluster import KNOWN
 
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin", "OCF_ROOT": "/usr/lib/ocf"}
 

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from kvmha.adopt.differences import DIFFERENCES
+from kvmha.features.adopt.differences import DIFFERENCES
 from tests import private_libvirt
 from tests.shell_agents.comparison import path_of
 

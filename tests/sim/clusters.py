@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.apply.cluster_setup import SURVIVOR_TIMER
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
+from kvmha.features.apply.cluster_setup import SURVIVOR_TIMER
 from tests.sim import invariants, silence, stories
 from tests.sim.files import Folder
 from tests.sim.tools import images, timers

@@ -10,7 +10,7 @@ import json
 import re
 from collections import Counter
 
-from kvmha.operations import claims
+from kvmha.actions.command_frame import claims
 from tests.sim import driver, invariants
 from tests.sim.driver import COMMAND, Point
 

@@ -7,7 +7,7 @@ import re
 import shlex
 from unittest import mock
 
-from kvmha.operations import frame, tasks
+from kvmha.actions.command_frame import frame, tasks
 from tests.sim import driver
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.units import GIB, MIB
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters, invariants

@@ -6,9 +6,9 @@ The first two functions have the exceptions. The driver adds one: a trouble that
 
 from __future__ import annotations
 
+from kvmha.features.reconcile import blocked_monitors
 from kvmha.ocf import state_file
 from kvmha.tools.pacemaker import crm_mon
-from kvmha.watch import blocked_monitors
 from tests.sim import invariants
 from tests.sim.guests import STOP
 from tests.sim.tools import real_pacemaker

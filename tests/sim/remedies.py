@@ -11,8 +11,8 @@ from collections import Counter
 
 # Loaded here, and so not once more in each fork.
 import kvmha.cli.status  # noqa: F401
+from kvmha.actions.command_frame import unfinished
 from kvmha.cli import main
-from kvmha.operations import unfinished
 from kvmha.remedy import Remedy, remedies_of
 from kvmha.tools.pacemaker import cib
 from tests.sim import invariants, recovery

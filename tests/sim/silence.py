@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 
-from kvmha.operations import tasks
+from kvmha.actions.command_frame import tasks
 from tests.sim import invariants
 from tests.sim.tools import elections, real_pacemaker
 from tests.sim.tools.cib import without_version

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.admission.device_addresses import STAND_IN_FILE
+from kvmha.actions.admission.device_addresses import STAND_IN_FILE
 from kvmha.tools.domain import addresses, parse_tree
 from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants

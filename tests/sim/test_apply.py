@@ -8,7 +8,7 @@ import json
 import pytest
 
 from kvmha import decision_journal
-from kvmha.apply import apply_plan
+from kvmha.features.apply import apply_plan
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import pcs
 from kvmha.tools.pacemaker.cib import applied_digests, own_properties

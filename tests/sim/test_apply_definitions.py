@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.admission.other_nodes import DEFINITIONS_MODULE
+from kvmha.actions.admission.other_nodes import DEFINITIONS_MODULE
 from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.described import APPLY, WEB1, WEB2, applied, by_hand, describe, described_hosts, live, unchanged

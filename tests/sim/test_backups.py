@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.snapshots.new_snapshot import BEGUN
+from kvmha.features.snapshots.new_snapshot import BEGUN
 from tests.sim import clusters, faults, invariants
 from tests.sim.guests import END, MIB, REWIND, STOP
 from tests.sim.moments import held

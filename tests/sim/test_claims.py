@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from kvmha.operations import claims, tasks
+from kvmha.actions.command_frame import claims, tasks
 from tests.conftest import CHECKOUT
 from tests.sim import clusters, driver, faults, invariants
 from tests.sim.guests import STOP

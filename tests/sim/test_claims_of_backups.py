@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.operations import claims
+from kvmha.actions.command_frame import claims
 from tests.sim import invariants, sites
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.moments import held

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from kvmha.changes import open_disks
-from kvmha.description import primary_role
+from kvmha.actions.guest_config import open_disks
+from kvmha.cluster.description import primary_role
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.promotion_constraints import PromotedResource, create_argv, exclusion_xml
 from tests.sim import invariants

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.images import catalog
+from kvmha.actions.images import catalog
 from kvmha.tools.domain import boot_order, interfaces
 from kvmha.tools.libvirt import hook
 from kvmha.tools.network import bridges

@@ -9,7 +9,7 @@ import signal
 
 import pytest
 
-from kvmha.migration.disk_copy import HOLD_S
+from kvmha.features.migration.disk_copy import HOLD_S
 from kvmha.tools.pacemaker.cib import move_constraint
 from tests.sim import invariants
 from tests.sim.guests import STOP

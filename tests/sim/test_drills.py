@@ -7,9 +7,9 @@ import signal
 
 import pytest
 
-from kvmha.drill.faults import STATES
-from kvmha.outages import drill_store
-from kvmha.outages.drill_records import ABORTED, ERROR, PASSED
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import ABORTED, ERROR, PASSED
+from kvmha.features.drill.faults import STATES
 from tests.sim import driver, faults, invariants
 from tests.sim.guests import END
 from tests.sim.tools import timers

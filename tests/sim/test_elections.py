@@ -10,10 +10,10 @@ import json
 
 import pytest
 
+from kvmha.features.reconcile import history
 from kvmha.tools.pacemaker import cib, first_cib, last_failures, promotion_constraints
 from kvmha.tools.pacemaker.cib import history_marks, stale_history
 from kvmha.tools.pacemaker.last_failures import LastFailures
-from kvmha.watch import history
 from tests.sim import clusters, invariants
 from tests.sim.guests import END
 from tests.sim.moments import held

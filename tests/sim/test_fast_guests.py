@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.guests import installer
+from kvmha.features.guests import installer
 from kvmha.tools.domain import hyperv, sizes
 from kvmha.tools.libvirt.capabilities import Capabilities, Offer
 from tests.sim.tools import virsh

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.errors import UserError
-from kvmha.site import last_changes, pull, this_site
+from kvmha.features.site import last_changes, pull, this_site
 from tests.sim import clusters, sites
 from tests.sim.guests import END, STOP
 from tests.sim.sites import HOME, STANDBY, expect

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from kvmha.adopt import adopt_plan
-from kvmha.description import stored_description
+from kvmha.cluster.description import stored_description
+from kvmha.features.adopt import adopt_plan
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import crm_resource
 from kvmha.tools.pacemaker.cib import (

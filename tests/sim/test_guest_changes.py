@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from kvmha.backup import renamed_guest
+from kvmha.features.backup import renamed_guest
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.admission import room_check
+from kvmha.actions.admission import room_check
 from tests.sim import clusters
 from tests.sim.guests import STOP
 from tests.sim.moments import held

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.guest_data.removed_snapshots import RECORDS
+from kvmha.actions.guest_data.removed_snapshots import RECORDS
 from kvmha.tools.domain import addresses, interfaces
 from tests.sim import clusters, invariants
 from tests.sim.guests import DROP, END, REWIND, STOP

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.guests import power
+from kvmha.features.guests import power
 from kvmha.tools.pacemaker.cib import (
     guest_definitions,
     kept_stopped,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.description import cluster_yaml, render
+from kvmha.actions.pools import held_disks
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.units import MIB
-from kvmha.pools import held_disks
 from kvmha.tools.pacemaker.promotion_constraints import PromotedResource, create_argv, exclusion_xml
 from tests.sim import clusters, invariants, sites
 from tests.sim.guests import DROP, END, REWIND, STOP

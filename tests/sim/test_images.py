@@ -9,7 +9,7 @@ import json
 
 import pytest
 
-from kvmha.images import catalog
+from kvmha.actions.images import catalog
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters, faults, invariants, pair

@@ -186,7 +186,7 @@ def test_an_older_guest_loses_its_native_io_at_its_next_start(monkeypatch):
         return driver
 
     world = pair.empty_pair()
-    monkeypatch.setattr("kvmha.pools.disk_element.make_driver", make_old_driver)
+    monkeypatch.setattr("kvmha.actions.pools.disk_element.make_driver", make_old_driver)
     world.kvmha("n1", f"guest create web1 memory=512M vcpu=1 disk=16M network=none image={pair.IMAGE}", rc=0)
     assert find_driver(world, "web1").get("io") == "threads"
     world.kvmha("n1", "disk add web1 8M", rc=0)

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from kvmha.description.configuration import fence_devices
+from kvmha.cluster.description.configuration import fence_devices
 from tests.sim import faults, invariants, mains, pair
 from tests.sim.guests import END, STOP
 from tests.sim.mains import DESCRIPTION, PLACES, SETUP

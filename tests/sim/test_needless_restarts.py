@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.description.configuration import resources
+from kvmha.cluster.description.configuration import resources
 from kvmha.ocf import state_file
 from kvmha.resources.virtual_domain import io_error
 from tests.sim import clusters, invariants, pair

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from kvmha.changes import lost_configurations
+from kvmha.actions.guest_config import lost_configurations
 from tests.sim import clusters, faults, invariants, pair
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.test_status import Status

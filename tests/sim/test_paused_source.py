@@ -58,7 +58,7 @@ def test_the_watch_has_the_guest_restarted_once(order, is_resumed):
 @pytest.mark.lasting_fault("another node has a copy")
 def test_but_not_while_another_node_has_a_copy(mocker):
     world, _command = lose_target("by Pacemaker")
-    mocker.patch("kvmha.watch.paused_sources.has_copy_on", return_value=True)
+    mocker.patch("kvmha.features.reconcile.paused_sources.has_copy_on", return_value=True)
     timers.resume(world)
     timers.wait_for_watch(world)
     assert "db1 is paused" in invariants.find_leftovers(world)

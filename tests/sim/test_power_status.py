@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from kvmha.alert import power_on
-from kvmha.metrics import ups_collector
-from kvmha.metrics.samples import Samples, render
+from kvmha.features.metrics import ups_collector
+from kvmha.features.metrics.samples import Samples, render
 from tests.fakes import FakeHost
 from tests.sim import clusters, invariants, remedies
 from tests.sim.test_dead_owners import dead_in_drain, drained_n3, held_by_all

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
+from kvmha.actions.pools import stored_samples
 from kvmha.policy import survivor
-from kvmha.pools import stored_samples
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import pair
 from tests.sim.guests import STOP

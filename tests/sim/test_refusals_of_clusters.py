@@ -6,23 +6,23 @@ import contextlib
 
 import pytest
 
-from kvmha.apply import drbd_ties
-from kvmha.copies import copy_watch
-from kvmha.description import cluster_yaml, primary_role
-from kvmha.gather import cluster_source
-from kvmha.guest_data import live_cluster
-from kvmha.migration import balance
+from kvmha.actions.command_frame import claims
+from kvmha.actions.guest_data import live_cluster
+from kvmha.actions.pools import drbd_resources, held_disks, replica_bans
+from kvmha.actions.pools.drbd_node import DrbdNode
+from kvmha.actions.pools.drbd_storage import CAPTURE_TAG, DrbdStorage
+from kvmha.actions.pools.live_pools import open_pools
+from kvmha.actions.sandbox import copy_watch
+from kvmha.cluster.description import cluster_yaml, primary_role
+from kvmha.cluster.state import cluster_source
+from kvmha.features.apply import drbd_ties
+from kvmha.features.migration import balance
+from kvmha.features.update import guest_moves, handover, node_membership, runner
 from kvmha.nodes.access import NodeAccess
-from kvmha.operations import claims
 from kvmha.policy.update_run import RUNNING, UpdateRun
-from kvmha.pools import drbd_resources, held_disks, replica_bans
-from kvmha.pools.drbd_node import DrbdNode
-from kvmha.pools.drbd_storage import CAPTURE_TAG, DrbdStorage
-from kvmha.pools.live_pools import open_pools
 from kvmha.resources.drbd.held_role import HeldRole, OcfError
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-from kvmha.update import guest_moves, handover, node_membership, runner
 from tests.sim import clusters, faults
 from tests.sim.guests import STOP
 from tests.sim.moments import held, held_at_call

@@ -6,8 +6,8 @@ from unittest import mock
 
 import pytest
 
-from kvmha.guests.disks import mirror
-from kvmha.guests.disks import move as disk_move
+from kvmha.features.guests.disks import mirror
+from kvmha.features.guests.disks import move as disk_move
 from kvmha.policy.pools import DELETING
 from kvmha.storage import disk_switch
 from kvmha.tools.libvirt.disk_changes import DiskChanges

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.guests import first_boot, pause, power
-from kvmha.images import own_copies
-from kvmha.imports import imported_disks
+from kvmha.actions.images import own_copies
+from kvmha.features.guests import first_boot, pause, power
+from kvmha.features.imports import imported_disks
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import clusters
 from tests.sim.guest_stories import FILE, edit_cib, read_stored, rewrite, virsh

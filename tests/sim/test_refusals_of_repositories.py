@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.actions.backup_store import catalog, cluster_records, differences, stored_disks, stored_pieces
+from kvmha.actions.backup_store.catalog import NOT_WHOLE
+from kvmha.actions.backup_store.changes_receiver import ChangesReceiver
+from kvmha.actions.backup_store.repository import open_repository
 from kvmha.errors import UserError
 from kvmha.policy.units import MIB
-from kvmha.repositories import catalog, cluster_records, differences, stored_disks, stored_pieces
-from kvmha.repositories.catalog import NOT_WHOLE
-from kvmha.repositories.changes_receiver import ChangesReceiver
-from kvmha.repositories.repository import open_repository
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.restic import ResticError
 from tests.sim.refusals import assert_call_refused, change_backup

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.actions.backup_store import stored_pieces
+from kvmha.actions.backup_store.catalog import NOT_WHOLE, UNCONFIRMED
 from kvmha.policy import backup_records
-from kvmha.repositories import stored_pieces
-from kvmha.repositories.catalog import NOT_WHOLE, UNCONFIRMED
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, invariants
 from tests.sim.guest_stories import edit_cib, virsh

@@ -6,21 +6,21 @@ from unittest import mock
 
 import pytest
 
-from kvmha.backup import last_backup
-from kvmha.backup.leaving_guest import LeavingGuest
-from kvmha.guest_data import guest_disks
+from kvmha.actions.guest_data import overwritten_disks
+from kvmha.features.backup import last_backup
+from kvmha.features.backup.leaving_guest import LeavingGuest
+from kvmha.features.site import earlier_point, home, pull, this_site
+from kvmha.features.site import switch as site_switch
+from kvmha.features.site.cluster_standby import ClusterStandby
+from kvmha.features.site.home_cluster import HomeCluster, open_home
+from kvmha.features.site.home_disks import HomeDisks
+from kvmha.features.site.last_changes import ReplicaListener
+from kvmha.features.site.link import Link
 from kvmha.host import CommandError
 from kvmha.policy.pools import DELETING
 from kvmha.policy.site import RETURNING, TAKING
 from kvmha.policy.site_messages import GUESTS, RESUME, WRITE
 from kvmha.policy.site_switch import name_taken
-from kvmha.site import earlier_point, home, pull, this_site
-from kvmha.site import switch as site_switch
-from kvmha.site.cluster_standby import ClusterStandby
-from kvmha.site.home_cluster import HomeCluster, open_home
-from kvmha.site.home_disks import HomeDisks
-from kvmha.site.last_changes import ReplicaListener
-from kvmha.site.link import Link
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, own_properties, pool_disks, site_records
 from tests.sim import clusters, invariants, sites
@@ -72,7 +72,7 @@ def test_data_that_only_the_home_has_are_not_overwritten_if_their_backup_is_gone
 
 def test_a_restore_does_not_take_over_the_stop_of_a_guest_that_has_left_meanwhile():
     assert_call_refused(
-        switched(), lambda host: guest_disks.keep_stopped(host, "web1", ""), "is kept stopped, as it has left"
+        switched(), lambda host: overwritten_disks.keep_stopped(host, "web1", ""), "is kept stopped, as it has left"
     )
 
 

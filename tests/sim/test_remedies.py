@@ -26,7 +26,7 @@ def also_in_the_quick_run():
 
 def let_status_advise(monkeypatch, remedy):
     point = ProtectionPoint(name="alerts", level=REDUCED, said="amiss", remedy=remedy)
-    monkeypatch.setattr("kvmha.status.cluster_status._local_alerts", lambda _host: (point,))
+    monkeypatch.setattr("kvmha.actions.status.cluster_status._local_alerts", lambda _host: (point,))
 
 
 @pytest.mark.parametrize("message", WRONG, ids=["refused", "mistyped", "useless"])
@@ -58,7 +58,7 @@ def test_the_remedy_of_a_refusal_that_ssh_relays_is_typed_where_it_is_read(monke
     def refuse(*_arguments, **_options):
         raise UserError("not now", advise("kvmha undrain n9"))
 
-    monkeypatch.setattr("kvmha.snapshots.new_snapshot.snapshot_guest", refuse)
+    monkeypatch.setattr("kvmha.features.snapshots.new_snapshot.snapshot_guest", refuse)
     with pytest.raises(Violation, match=r"^Remedies: n3# kvmha undrain n9: exit 2"):
         assert_refused(clusters.three_nodes(), "snapshot create db1", "not now", node="n3")
 

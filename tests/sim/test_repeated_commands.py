@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.changes.pool_guest import PoolGuest
+from kvmha.actions.guest_config.pool_guest import PoolGuest
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, pair
 from tests.sim.described import unchanged

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.site.lost import LAST_PULLS_S
+from kvmha.features.site.lost import LAST_PULLS_S
 from tests.sim import clusters, faults, invariants, sites
 from tests.sim.guests import END, REWIND
 from tests.sim.moments import held

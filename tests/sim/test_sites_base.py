@@ -9,8 +9,8 @@ import json
 
 import pytest
 
-from kvmha.site import replica_checks, replica_files
-from kvmha.site.this_site import open_standby
+from kvmha.features.site import replica_checks, replica_files
+from kvmha.features.site.this_site import open_standby
 from tests.sim import clusters, invariants, sites
 from tests.sim.disk import Disk
 from tests.sim.files import Device

@@ -7,10 +7,10 @@ import re
 
 import pytest
 
+from kvmha.actions.backup_store import catalog, changes_sender
+from kvmha.features.site import answer
 from kvmha.policy import sent_changes, site_messages
 from kvmha.policy.sent_changes import format_line, pack
-from kvmha.repositories import catalog, changes_sender
-from kvmha.site import answer
 from tests.sim import sites
 from tests.sim.guests import END
 from tests.sim.moments import held

@@ -207,7 +207,7 @@ def test_a_user_without_a_way_to_other_nodes_sees_the_second_copy_on_its_own(mon
     """So does the exporter."""
     world = clusters.three_nodes()
     start_copy(world, "n3", "web1")
-    monkeypatch.setattr("kvmha.gather.node_domains._is_root", lambda: False)
+    monkeypatch.setattr("kvmha.cluster.state.node_domains._is_root", lambda: False)
     assert [Status(world, node).values["double_runs"] for node in ("n2", "n3")] == [[], ["web1"]]
 
 

@@ -6,8 +6,8 @@ import contextlib
 
 import pytest
 
+from kvmha.features.reconcile import addresses
 from kvmha.tools.pacemaker import cib
-from kvmha.watch import addresses
 from tests.sim import clusters, invariants, pace, plugin, recovery, silence, stories
 from tests.sim.guests import END, STOP
 from tests.sim.pair import pair

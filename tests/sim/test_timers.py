@@ -52,7 +52,7 @@ def test_a_path_unit_reverts_the_drill_of_a_dead_runner():
 def test_a_decision_of_the_cluster_starts_the_search_for_incidents(mocker):
     world = clusters.three_nodes()
     world.sleep(70)
-    write = mocker.patch("kvmha.incidents.writer.write_due_reports", return_value=())
+    write = mocker.patch("kvmha.features.incidents.writer.write_due_reports", return_value=())
     invariants.find_partitions(world)[0].changed()
     world.sleep(70)
     write.assert_called_once()

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import re
 
+from kvmha.features.update import plan as update_plan
+from kvmha.features.update import runner
 from kvmha.nodes import lock
 from kvmha.policy.update_run import STOPPED
-from kvmha.update import plan as update_plan
-from kvmha.update import runner
 from tests.sim import invariants
 from tests.sim.moments import held
 from tests.sim.tools import timers

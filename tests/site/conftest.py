@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha import alert, system_log
-from kvmha.gather import cluster_source
+from kvmha.cluster.state import cluster_source
 from tests import backup_workplace, private_libvirt
 from tests.site.two_sites import Sites
 from tests.zoo.one_node import one_node

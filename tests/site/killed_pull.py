@@ -8,8 +8,8 @@ import signal
 import sys
 
 from kvmha.cli.main import main
+from kvmha.features.site.machine_standby import MachineStandby
 from kvmha.host import Host
-from kvmha.site.machine_standby import MachineStandby
 from kvmha.tools.qemu.qemu_nbd import OpenImage
 from kvmha.tools.restic import Restic
 

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
+from kvmha.actions.backup_store import catalog
 from kvmha.errors import UserError
+from kvmha.features.site import pull
 from kvmha.policy.site import TAKEN, TAKING
-from kvmha.repositories import catalog
-from kvmha.site import pull
 from kvmha.tools.qemu.qemu_nbd import OpenImage
 from tests import private_libvirt
 from tests.site.two_sites import DAY, MIB

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.site import pull
-from kvmha.site.machine_standby import MachineStandby
+from kvmha.features.site import pull
+from kvmha.features.site.machine_standby import MachineStandby
 from kvmha.tools.restic import Restic
 from tests.conftest import CHECKOUT
 from tests.site.two_sites import MIB

@@ -6,11 +6,11 @@ import os
 
 import pytest
 
-from kvmha.backup import maintenance
+from kvmha.actions.backup_store import catalog, cluster_records, differences
+from kvmha.features.backup import maintenance
+from kvmha.features.site import pull
 from kvmha.policy import site_records
 from kvmha.policy.site import TAKEN, age_s
-from kvmha.repositories import catalog, cluster_records, differences
-from kvmha.site import pull
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.site.two_sites import DAY, MIB
 

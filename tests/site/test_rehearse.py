@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.copies import copy_boot
-from kvmha.copies.copy_group import CopyGroup
-from kvmha.description import site_yaml, stored_description
+from kvmha.actions.pools.folder_storage import FolderStorage
+from kvmha.actions.sandbox import copy_boot
+from kvmha.actions.sandbox.copy_group import CopyGroup
+from kvmha.cluster.description import site_yaml, stored_description
 from kvmha.errors import UserError
+from kvmha.features.site import rehearsal
+from kvmha.features.site.pull_disks import DiskUpdate
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.site import TAKEN
-from kvmha.pools.folder_storage import FolderStorage
-from kvmha.site import rehearsal
-from kvmha.site.pull_disks import DiskUpdate
 from kvmha.tools.linux import capacity
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.backups.linux_guests import after_answer_of, back_up, find_leftovers, in_background, wait_until

@@ -10,12 +10,12 @@ import uuid as uuids
 
 from lxml import etree
 
-from kvmha.description import site_yaml, stored_description
-from kvmha.gather import site_state
+from kvmha.actions.backup_store import cluster_records
+from kvmha.actions.backup_store.catalog import Catalog
+from kvmha.cluster.description import site_yaml, stored_description
+from kvmha.cluster.state import site_state
+from kvmha.features.site import pull, this_site
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.repositories import cluster_records
-from kvmha.repositories.catalog import Catalog
-from kvmha.site import pull, this_site
 from tests import private_libvirt
 from tests.backup_workplace import Workplace
 from tests.backups.guest import DISK, RESOURCE

@@ -13,7 +13,7 @@ from kvmha import decision_journal
 from tests.fake_psutil import use_fake_psutil
 from tests.fakes import FakeHost
 
-PROGRAMS = ("kvmha.__main__", "kvmha.repositories.piece_file_system")
+PROGRAMS = ("kvmha.__main__", "kvmha.actions.backup_store.piece_file_system")
 """These modules run in processes of their own, and the second needs pyfuse3."""
 
 

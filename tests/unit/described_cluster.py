@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.guests.libvirt_in_memory import libvirts  # noqa: F401
+from tests.unit.features.guests.libvirt_in_memory import libvirts  # noqa: F401
 
 
 @pytest.fixture(autouse=True)

@@ -32,6 +32,7 @@ STARTED = re.compile(
 
 IMPORTS_BY_NAME = {
     "decisions.py": "to replay a decision, which no agent does",
+    "moved_modules.py": "for a handler of an earlier release",
     "old_names.py": "for users of the library",
 }
 

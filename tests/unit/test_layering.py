@@ -13,13 +13,29 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-# A room is a folder of kvmha/ or a module beside them. It may import from itself and from the floors below its own.
+# A room is a folder of a band, another folder of kvmha/, or a module beside them. It may import from itself and from
+# the floors below its own.
+BANDS = ("features", "actions", "cluster")
 FEATURES = {
-    "apply", "adopt", "guests", "migration", "backup", "snapshots", "restore", "site", "power", "imports", "drill",
-    "update", "watch", "incidents", "metrics", "lab",
-}  # fmt: skip
+    "features.adopt",
+    "features.apply",
+    "features.backup",
+    "features.drill",
+    "features.guests",
+    "features.imports",
+    "features.incidents",
+    "features.metrics",
+    "features.migration",
+    "features.power",
+    "features.reconcile",
+    "features.restore",
+    "features.site",
+    "features.snapshots",
+    "features.update",
+    "lab",
+}
 FLOORS = (
-    {"record", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
+    {"record", "interruption", "module_finder", "moved_modules", "running_command", "system_calls", "system_log"},
     {"remedy"},
     {"errors", "package_names"},
     {"host", "stored_json", "data_files"},
@@ -27,17 +43,21 @@ FLOORS = (
     {"tools"},
     {"trace"},
     {"ocf"},
-    {"nodes", "storage", "description", "installation"},
-    {"facts", "firmware", "decision_journal", "outages"},
-    {"gather", "check", "pages"},
-    {"alert", "whatif", "partitions"},
-    {"resources", "observe", "admission"},
-    {"operations"},
-    {"replication", "pools"},
-    {"guest_data"},
-    {"changes"},
-    {"repositories", "images"},
-    {"copies", "status"},
+    {"nodes", "storage", "installation"},
+    {"firmware", "decision_journal"},
+    {"cluster.description"},
+    {"cluster.facts", "cluster.downtime"},
+    {"cluster.state", "cluster.check", "cluster.html"},
+    {"cluster.whatif"},
+    {"alert"},
+    {"resources"},
+    {"actions.admission"},
+    {"actions.command_frame"},
+    {"actions.replication", "actions.pools"},
+    {"actions.guest_data"},
+    {"actions.guest_config"},
+    {"actions.backup_store", "actions.images"},
+    {"actions.sandbox", "actions.status"},
     FEATURES,
     {"cli"},
     {"__main__"},
@@ -45,14 +65,14 @@ FLOORS = (
 MAY_IMPORT = {name: set().union(*FLOORS[:number]) for number, floor in enumerate(FLOORS) for name in floor}
 MAY_IMPORT["policy"] = {"record", "remedy", "stored_json"}
 MAY_IMPORT["ocf"] -= {"tools"}
-MAY_IMPORT["resources"] -= {"description", "facts", "gather", "check", "whatif", "outages", "pages"}
+MAY_IMPORT["resources"] -= {name for name in MAY_IMPORT if name.startswith("cluster.")}
 
 # A feature may use the verbs of another, and never its plumbing: what two of them need lies in a room below.
 # By feature, the modules of others that it may import: each is the way into a verb, or has its arguments.
 USES_VERBS = {
     "guests": {"adopt.adopt_plan", "adopt.adopt_steps", "adopt.adopt_parameters", "adopt.adopt_utilization"},
     "update": {"migration.drain", "migration.migrate", "migration.context", "migration.supervision", "drill.orphaned"},
-    "watch": {
+    "reconcile": {
         "migration.balance",
         "migration.context",
         "migration.disk_copy",
@@ -169,7 +189,13 @@ HOLD_DRBD = ("kvmha.resources.virtual_domain.drbd_disks", "kvmha.resources.virtu
 
 
 def room(module: str) -> str:
-    return module.split(".")[1] if "." in module else ""
+    parts = module.split(".")[1:]
+    return ".".join(parts[: 2 if parts and parts[0] in BANDS else 1])
+
+
+def short(name: str) -> str:
+    """Return a feature, or one of its modules, as USES_VERBS has it."""
+    return name.removeprefix("kvmha.").removeprefix("features.")
 
 
 def wrong_direction(seen: Import) -> Iterator[str]:
@@ -179,11 +205,12 @@ def wrong_direction(seen: Import) -> Iterator[str]:
     elif seen.target.partition(".")[0] != "kvmha" or not theirs:
         return
     elif not mine:
-        yield seen.refused("the package itself imports nothing")
+        if seen.early or theirs != "moved_modules":
+            yield seen.refused("the package itself imports nothing")
     elif mine not in MAY_IMPORT:
         yield seen.refused(f"give the room {mine} its place in MAY_IMPORT")
     elif theirs != mine and {mine, theirs} <= FEATURES:
-        if seen.target.removeprefix("kvmha.") not in USES_VERBS.get(mine, ()):
+        if short(seen.target) not in USES_VERBS.get(short(mine), ()):
             yield seen.refused(f"no verb of {theirs} that {mine} uses (move what both need to a shared room)")
     elif theirs != mine and theirs not in MAY_IMPORT[mine]:
         yield seen.refused(f"{mine} may not import {theirs}")
@@ -252,9 +279,18 @@ def test_features_use_the_verbs_that_are_listed_and_not_each_other_in_turn(check
     for name in (name for name in trees if room(name) in FEATURES):
         for seen in imports(name, trees[name], set(trees)):
             if seen.target.startswith("kvmha.") and room(seen.target) in FEATURES - {room(name)}:
-                used.setdefault(room(name), set()).add(seen.target.removeprefix("kvmha."))
+                used.setdefault(short(room(name)), set()).add(short(seen.target))
     assert used == USES_VERBS
     graphlib.TopologicalSorter({name: {verb.partition(".")[0] for verb in used[name]} for name in used}).prepare()
+
+
+def test_the_folders_are_few_and_each_says_what_belongs_there(checkout: Path) -> None:
+    trees = modules(checkout / "kvmha")
+    folders = {f"kvmha.{path.parent.name}" for path in checkout.glob("kvmha/*/__init__.py")}
+    assert len(folders) <= 14
+    for band in BANDS:
+        folders |= {f"kvmha.{band}.{path.parent.name}" for path in checkout.glob(f"kvmha/{band}/*/__init__.py")}
+    assert [name for name in sorted(folders) if len((ast.get_docstring(trees[name]) or "").splitlines()) < 3] == []
 
 
 def test_every_hot_resource_is_known(checkout: Path) -> None:
@@ -267,9 +303,24 @@ def test_every_hot_resource_is_known(checkout: Path) -> None:
     ("path", "source", "said"),
     [
         pytest.param("policy/quorum.py", "from kvmha.host import Host", "policy may not import host", id="upwards"),
-        pytest.param("site/pull.py", "from kvmha.backup.node_work import LOCK", "no verb of backup", id="plumbing"),
-        pytest.param("power/ups.py", "import kvmha.guests.remove", "no verb of guests", id="verb-of-another-user"),
-        pytest.param("copies/boot.py", "import kvmha.backup.run", "copies may not import backup", id="shared-room"),
+        pytest.param(
+            "features/site/pull.py",
+            "from kvmha.features.backup.node_work import LOCK",
+            "no verb of features.backup",
+            id="plumbing",
+        ),
+        pytest.param(
+            "features/power/ups.py",
+            "import kvmha.features.guests.remove",
+            "no verb of features.guests",
+            id="verb-of-another-user",
+        ),
+        pytest.param(
+            "actions/sandbox/boot.py",
+            "import kvmha.features.backup.run",
+            "actions.sandbox may not import features.backup",
+            id="shared-room",
+        ),
         pytest.param("policy/quorum.py", "import time", "policy decides on values", id="policy-asks-the-clock"),
         pytest.param("tools/ip.py", "from kvmha.tools import drbd", "do not import each other", id="tool-imports-tool"),
         pytest.param(
@@ -306,7 +357,7 @@ def test_a_wrong_import_is_found(tmp_path: Path, path: str, source: str, said: s
     [
         pytest.param("tools/ip.py", "TYPE_CHECKING = False\nif TYPE_CHECKING:\n  import typing", id="for-the-checker"),
         pytest.param("tools/ip.py", "def announce():\n  import json", id="inside-the-action"),
-        pytest.param("site/switch.py", "import kvmha.guests.remove", id="feature-uses-verb"),
+        pytest.param("features/site/switch.py", "import kvmha.features.guests.remove", id="feature-uses-verb"),
         pytest.param("host.py", "import os\nos.posix_spawn", id="host-starts-processes"),
         pytest.param("cli/status.py", "from kvmha import __version__", id="the-version"),
         pytest.param("resources/drbd.py", "from kvmha.tools import drbd", id="resource-uses-tool"),

@@ -12,8 +12,8 @@ import pytest
 
 from kvmha.alert import silent_devices
 from kvmha.cli import main
-from kvmha.drill.faults.network import QNETD_PORT
-from kvmha.metrics import server
+from kvmha.features.drill.faults.network import QNETD_PORT
+from kvmha.features.metrics import server
 from manual import headline_figures, site_pages, verb_pages
 from tests.lab import typed_page
 

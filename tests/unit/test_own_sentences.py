@@ -18,14 +18,14 @@ READERS_OF_OTHERS = ("tools", "lab")
 
 NO_MESSAGES = {
     ("alert/pacemaker_alert.py", "Operation on "): "Pacemaker's",
-    ("apply/corosync_items.py", "link "): "the name of a section",
-    ("apply/host_files.py", " name "): "a key in a script's output",
-    ("apply/new_thin_pools.py", "empty "): "a key in a script's output",
-    ("apply/new_thin_pools.py", "warning "): "a key in a script's output",
-    ("gather/constraint_trial.py", "<lrm_resource "): "XML",
-    ("images/node_copies.py", "invalid choice"): "argparse's",
-    ("imports/sources.py", "does not exist"): "Proxmox's",
-    ("repositories/repository.py", "export "): "a shell's",
+    ("features/apply/corosync_items.py", "link "): "the name of a section",
+    ("features/apply/host_files.py", " name "): "a key in a script's output",
+    ("features/apply/new_thin_pools.py", "empty "): "a key in a script's output",
+    ("features/apply/new_thin_pools.py", "warning "): "a key in a script's output",
+    ("cluster/state/constraint_trial.py", "<lrm_resource "): "XML",
+    ("actions/images/node_copies.py", "invalid choice"): "argparse's",
+    ("features/imports/sources.py", "does not exist"): "Proxmox's",
+    ("actions/backup_store/repository.py", "export "): "a shell's",
 }
 
 

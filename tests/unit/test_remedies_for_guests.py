@@ -12,7 +12,7 @@ OTHER_TOOL = re.compile(
 # Each of these is about another kind of resource or a host without the command kvmha, or says what not to do.
 ALLOWED = {
     "kvmha/alert/pacemaker_alert.py": 1,
-    "kvmha/check/properties.py": 1,
+    "kvmha/cluster/check/properties.py": 1,
     "kvmha/policy/protection/resource_points.py": 1,
     "docs/agents-alone.md": 1,
     "docs/troubleshooting.md": 3,

@@ -10,8 +10,8 @@ import pytest
 
 from kvmha.alert import power_on
 from kvmha.cli import main
-from kvmha.incidents import writer
-from kvmha.outages import drill_store
+from kvmha.cluster.downtime import drill_store
+from kvmha.features.incidents import writer
 from kvmha.tools.systemd import background, systemctl
 from tests.fakes import FakeHost
 

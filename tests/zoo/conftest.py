@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.copies import copy_boot
-from kvmha.description import stored_description
+from kvmha.actions.pools.folder_storage import FolderStorage
+from kvmha.actions.sandbox import copy_boot
+from kvmha.cluster.description import stored_description
 from kvmha.host import Host
-from kvmha.pools.folder_storage import FolderStorage
 from tests import backup_workplace, private_libvirt
 from tests.zoo import keeper
 from tests.zoo.animals import POOLS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 
-from kvmha.description import site_yaml
+from kvmha.cluster.description import site_yaml
 from tests.zoo.animals import FOLDER
 
 SITE = """\

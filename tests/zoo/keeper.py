@@ -31,7 +31,7 @@ FIELDS = ("options.force_stop=true", "backup.freeze=no")
 
 COMPARE_CPU = """\
 import sys
-from kvmha.admission.libvirt_access import connect
+from kvmha.actions.admission.libvirt_access import connect
 from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.processors import CpuComparison

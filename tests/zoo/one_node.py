@@ -12,12 +12,12 @@ import sys
 from pathlib import Path
 from unittest import mock
 
-from kvmha.changes import old_configurations
+from kvmha.actions.backup_store import cluster_records
+from kvmha.actions.guest_config import old_configurations
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml, render, stored_description
+from kvmha.cluster.description import cluster_yaml, render, stored_description
 from kvmha.host import Completed, Host
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.repositories import cluster_records
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import editor, move_constraint, own_properties
@@ -267,7 +267,7 @@ def one_node(folder):
     try:
         with libvirt, libvirt.in_network():
             node = OneNode(libvirt)
-            with mock.patch("kvmha.gather.cluster_source.gather_live_snapshot", node.pacemaker.snapshot):
+            with mock.patch("kvmha.cluster.state.cluster_source.gather_live_snapshot", node.pacemaker.snapshot):
                 yield node
     finally:
         for path in (folder / "run").glob("openvswitch/*.pid"):

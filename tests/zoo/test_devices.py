@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.admission import device_addresses, libvirt_access
+from kvmha.actions.admission import device_addresses, libvirt_access
 from kvmha.firmware.paths import TPM_FOLDER
 from kvmha.tools.domain import addresses, drives, stand_in
 from kvmha.tools.linux import usb_devices

@@ -12,8 +12,8 @@ from xml.etree import ElementTree
 
 import pytest
 
+from kvmha.actions.images import catalog
 from kvmha.host import Host
-from kvmha.images import catalog
 from tests import installer_iso
 from tests.zoo import keeper, one_node
 from tests.zoo.animals import FOLDER, OPEN_VSWITCH

@@ -9,12 +9,12 @@ import json
 
 import pytest
 
-from kvmha.admission import safety
-from kvmha.description import cluster_yaml
+from kvmha.actions.admission import safety
+from kvmha.actions.backup_store import cluster_files
+from kvmha.cluster.description import cluster_yaml
+from kvmha.cluster.state.cluster import gather_definitions
 from kvmha.errors import UserError
-from kvmha.gather.cluster import gather_definitions
-from kvmha.guests import new_disk, new_guest
-from kvmha.repositories import cluster_files
+from kvmha.features.guests import new_disk, new_guest
 from kvmha.storage import layers
 from kvmha.tools.domain import disk_sources
 from kvmha.tools.domain.disks import Disk, Image

@@ -14,13 +14,13 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.description import stored_description
+from kvmha.actions.pools.folder_storage import FolderStorage
+from kvmha.cluster.description import stored_description
+from kvmha.features.migration import preflight
+from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
-from kvmha.migration import preflight
-from kvmha.migration.context import MigrationContext
 from kvmha.policy import migration_devices
 from kvmha.policy.migration_preflight import judge_migration
-from kvmha.pools.folder_storage import FolderStorage
 from kvmha.tools.domain import hyperv, sizes
 from kvmha.tools.libvirt.capabilities import Capabilities, Offer
 from kvmha.tools.linux import stat

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.migration import preflight
-from kvmha.migration.context import MigrationContext
+from kvmha.features.migration import preflight
+from kvmha.features.migration.context import MigrationContext
 from kvmha.policy.migration_devices import COLD
 from kvmha.policy.migration_preflight import judge_migration
 from kvmha.tools.domain.processor import parse_cpu

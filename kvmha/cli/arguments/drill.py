@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cli.arguments import add_change_options, add_override_gate, run_late
-from kvmha.drill.request import DrillRequest
+from kvmha.features.drill.request import DrillRequest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.changes import machine_fields
+from kvmha.actions.guest_config import machine_fields
 from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, minutes, run_late
 
 TYPE_CHECKING = False

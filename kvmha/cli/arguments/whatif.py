@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.cli import cluster_options
 from kvmha.cli.arguments import run_late
-from kvmha.whatif.event_table import EVENTS
+from kvmha.cluster.whatif.event_table import EVENTS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.apply.conversion import run_conversion
 from kvmha.cli.output import start_report
+from kvmha.features.apply.conversion import run_conversion
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.replication import heal
 from kvmha.cli.drbd.terminal import ProgressLine, confirm_resource, warn
 from kvmha.cli.output import ChangeReport, start_report
-from kvmha.operations.frame import operate
 from kvmha.policy import split_brain
-from kvmha.replication import heal
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 
+from kvmha.actions.pools import held_disks
 from kvmha.interruption import Interruptible
-from kvmha.pools import held_disks
 from kvmha.resources.drbd.held_role import HeldRole
 
 TYPE_CHECKING = False

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+from kvmha.actions.command_frame.frame import record_task
+from kvmha.actions.replication import promote
 from kvmha.cli.drbd.terminal import confirm_resource
 from kvmha.cli.output import start_report
-from kvmha.operations.frame import record_task
 from kvmha.policy.split_brain import format_kib
-from kvmha.replication import promote
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
+    from kvmha.actions.replication.promote import PromotionCheck
     from kvmha.host import Host
-    from kvmha.replication.promote import PromotionCheck
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

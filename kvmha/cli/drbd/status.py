@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
+from kvmha.actions.replication.replica_status import describe_replica
 from kvmha.cli.drbd.terminal import warn
 from kvmha.policy import replica as replicas
-from kvmha.replication.replica_status import describe_replica
 from kvmha.resources.drbd import local_replica
 
 TYPE_CHECKING = False

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 import math
 
+from kvmha.actions.replication import resync
 from kvmha.cli.drbd.terminal import ProgressLine
 from kvmha.record import plain
-from kvmha.replication import resync
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+from kvmha.actions.replication import storage_report, verify
 from kvmha.cli import output
 from kvmha.cli.drbd.terminal import ProgressLine
 from kvmha.cli.storage_report import print_checks
 from kvmha.errors import UserError
 from kvmha.policy.split_brain import format_kib
-from kvmha.replication import storage_report, verify
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
+    from kvmha.actions.replication.verify import Comparison
     from kvmha.host import Host
-    from kvmha.replication.verify import Comparison
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

@@ -9,7 +9,7 @@ import json
 import sys
 
 from kvmha.cli import output
-from kvmha.drill import abort, catalogue, drill_order, orphaned
+from kvmha.features.drill import abort, catalogue, drill_order, orphaned
 from kvmha.record import plain
 
 TYPE_CHECKING = False

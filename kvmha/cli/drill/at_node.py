@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.drill import at_node, faults, orphaned
+from kvmha.features.drill import at_node, faults, orphaned
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import plain
 
@@ -21,7 +21,7 @@ def hello(args: argparse.Namespace, host: Host) -> int:
 
 
 def watch(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.drill import node_observer
+    from kvmha.features.drill import node_observer
 
     node_observer.print_observations(host, interval_s=max(float(args.interval), 0.1))
     return 0
@@ -43,14 +43,14 @@ def strike(args: argparse.Namespace, host: Host) -> int:
 
 
 def hunt(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.drill.faults import daemons
+    from kvmha.features.drill.faults import daemons
 
     daemons.kill_agent_in_action(host, args.guest, args.action)
     return 0
 
 
 def hunted(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.drill.faults import daemons
+    from kvmha.features.drill.faults import daemons
 
     print(json.dumps({"at": daemons.read_kill_time(host)}))
     return 0
@@ -68,7 +68,7 @@ def guard(args: argparse.Namespace, host: Host) -> int:
 
 
 def guard_power(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.drill import level_check
+    from kvmha.features.drill import level_check
 
     if message := level_check.guard_power(NodeAccess(host)):
         print(message, flush=True)

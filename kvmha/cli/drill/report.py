@@ -6,10 +6,10 @@ import json
 
 from kvmha.cli import output
 from kvmha.cli.drill import revert_orphaned
-from kvmha.drill import catalogue, drill_statistics, report_page
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.html.report_file import write_report
 from kvmha.errors import UserError
-from kvmha.outages import drill_store
-from kvmha.pages.report_file import write_report
+from kvmha.features.drill import catalogue, drill_statistics, report_page
 from kvmha.policy.failover_timeline import MIN_OUTAGE_S
 from kvmha.record import plain
 from kvmha.remedy import advise
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
 
-    from kvmha.drill.drill_statistics import Statistics
+    from kvmha.cluster.downtime.drill_records import Outcome, Recovery
+    from kvmha.features.drill.drill_statistics import Statistics
     from kvmha.host import Host
-    from kvmha.outages.drill_records import Outcome, Recovery
 
 
 def show_report(args: argparse.Namespace, host: Host) -> int:

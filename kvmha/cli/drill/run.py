@@ -6,13 +6,13 @@ import contextlib
 import json
 import sys
 
+from kvmha.actions.command_frame.frame import record_task
 from kvmha.cli import output
 from kvmha.cli.drill import report
 from kvmha.cli.messages import check_confirmation, confirm
-from kvmha.drill import gated_run, preparation
-from kvmha.drill.request import DrillRequest
-from kvmha.operations.frame import record_task
-from kvmha.outages.drill_records import PASSED
+from kvmha.cluster.downtime.drill_records import PASSED
+from kvmha.features.drill import gated_run, preparation
+from kvmha.features.drill.request import DrillRequest
 from kvmha.record import plain
 
 TYPE_CHECKING = False
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator
 
-    from kvmha.drill.preparation import Prepared
+    from kvmha.features.drill.preparation import Prepared
     from kvmha.host import Host
 
 NOT_PASSED = 1

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from kvmha.drill import catalogue, faults
-from kvmha.outages import drill_store
-from kvmha.outages.drill_records import CLUSTER
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import CLUSTER
+from kvmha.features.drill import catalogue, faults
 from kvmha.policy.failover import UP_TO_DATE_SCORE
 from tests.lab.root_logins import root_logins
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 
-from kvmha.description import cluster_yaml
+from kvmha.cluster.description import cluster_yaml
 from kvmha.lab import cluster_setup, uml_cluster_setup
 from tests.lab.drbd.pair import Pair
 from tests.lab.drbd.pool_pair import give_pools
@@ -17,7 +17,7 @@ EARLIER = "29fb8672"
 RENDER = """\
 import json, sys
 sys.path.insert(0, sys.argv[1])
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 print(json.dumps(render.render(cluster_yaml.parse(sys.stdin.read(), "cluster.yaml"))))
 """
 

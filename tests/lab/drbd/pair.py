@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from kvmha.description import cluster_yaml, primary_role, render
+from kvmha.cluster.description import cluster_yaml, primary_role, render
 from kvmha.host import CommandError
 from kvmha.lab.cluster_setup import NODE_FOLDER
 from kvmha.lab.plan import VAGRANT, LabError

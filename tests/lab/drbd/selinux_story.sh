@@ -126,7 +126,7 @@ for policy in /policies/*; do
     python3 -I -c '
 import sys
 sys.path.insert(0, "/usr/lib/ocf/lib/kvmha")
-from kvmha.gather.host_labels import gather_mislabelled
+from kvmha.cluster.state.host_labels import gather_mislabelled
 from kvmha.host import Host
 print("wrong labels:", ", ".join(gather_mislabelled(Host())) or "none")'
     agent promote || true

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.host import Host
 from kvmha.lab import bmc, cluster_setup, image, kvmha_package, overlay, uml, uml_cluster_setup
 from kvmha.lab.plan import UML, make_plan

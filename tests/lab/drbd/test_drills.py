@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.drill import faults
+from kvmha.cluster.downtime.drill_store import UNFINISHED_MARKER
+from kvmha.features.drill import faults
 from kvmha.lab.plan import VAGRANT
-from kvmha.outages.drill_store import UNFINISHED_MARKER
 from tests.lab.drbd.conftest import MODULES
 from tests.lab.drbd.drills import DATA, check_whole, drill, logged_in, open_gates
 from tests.lab.drbd.pair import GUEST

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.drill.catalogue import KERNEL_CRASH, LINKS_CUT, ROLLING_REBOOT, SELF_FENCING
+from kvmha.features.drill.catalogue import KERNEL_CRASH, LINKS_CUT, ROLLING_REBOOT, SELF_FENCING
 from kvmha.lab.plan import VAGRANT
 from tests.lab.drbd.drills import check_whole, drill, logged_in
 from tests.lab.drbd.test_nodes import boots, promoted_at, started_at, switchings

@@ -15,7 +15,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from tests import pacemaker

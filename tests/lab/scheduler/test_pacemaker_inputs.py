@@ -14,9 +14,9 @@ from collections import Counter
 import pytest
 
 from kvmha.cli.main import main
+from kvmha.cluster.facts import facts_from_files
+from kvmha.cluster.state import cluster as gather
 from kvmha.errors import UserError
-from kvmha.facts import facts_from_files
-from kvmha.gather import cluster as gather
 from kvmha.host import CommandError, Host
 from kvmha.lab.plan import cache_folder
 from kvmha.policy import placement

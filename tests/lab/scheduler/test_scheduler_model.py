@@ -14,8 +14,8 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from kvmha.facts import facts_from_files
-from kvmha.gather import cluster as gather
+from kvmha.cluster.facts import facts_from_files
+from kvmha.cluster.state import cluster as gather
 from kvmha.policy import scheduler_model
 from kvmha.policy.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot
 from kvmha.policy.scheduler_model import transition_safety

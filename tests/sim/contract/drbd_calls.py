@@ -11,7 +11,7 @@ import shlex
 from pathlib import Path
 from types import SimpleNamespace
 
-from kvmha.pools.drbd_node import WRITE_RESOURCE
+from kvmha.actions.pools.drbd_node import WRITE_RESOURCE
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands, configuration, drbd_conf, generation, kernel_log, proc, resyncs

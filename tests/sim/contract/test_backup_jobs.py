@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from kvmha.backup.backup_job import URI, Base, open_running_view
+from kvmha.features.backup.backup_job import URI, Base, open_running_view
 from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.domain.disks import parse_hard_disks

@@ -10,7 +10,7 @@ import struct
 
 import pytest
 
-from kvmha.gather.node_bridges import gather_bridges
+from kvmha.cluster.state.node_bridges import gather_bridges
 from kvmha.host import Host
 from kvmha.storage import full_storage
 from kvmha.tools.network import guest_networks, guest_ports, rtnetlink

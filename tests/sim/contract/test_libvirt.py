@@ -15,7 +15,7 @@ import threading
 
 import pytest
 
-from kvmha.drill.node_observer import NodeObserver
+from kvmha.features.drill.node_observer import NodeObserver
 from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.processors import Cpu

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from kvmha.copies.copy_network import BRIDGE, proof_network
+from kvmha.actions.sandbox.copy_network import BRIDGE, proof_network
 from kvmha.host import Host
 from kvmha.tools.network import rtnetlink
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played

@@ -8,9 +8,9 @@ import shutil
 import pytest
 
 from kvmha.errors import UserError
+from kvmha.features.update import node_packages
 from kvmha.host import CommandFailed, Host
 from kvmha.tools.packages import apt
-from kvmha.update import node_packages
 from tests.sim.tools import packages
 from tests.sim.world import World
 

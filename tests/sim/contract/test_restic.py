@@ -8,13 +8,13 @@ import signal
 
 import pytest
 
-from kvmha.guest_data.guest_view import DiskView, GuestView
+from kvmha.actions.backup_store import catalog, stored_disks
+from kvmha.actions.backup_store.disk_pieces import mounted_pieces
+from kvmha.actions.backup_store.served_disks import MOUNT_FOLDER, served_disks
+from kvmha.actions.backup_store.store import store_view
+from kvmha.actions.backup_store.stored_pieces import read_files
+from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
-from kvmha.repositories import catalog, stored_disks
-from kvmha.repositories.disk_pieces import mounted_pieces
-from kvmha.repositories.served_disks import MOUNT_FOLDER, served_disks
-from kvmha.repositories.store import store_view
-from kvmha.repositories.stored_pieces import read_files
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.restic import Restic
 from tests.backup_workplace import PASSWORD, Workplace, missing_parts

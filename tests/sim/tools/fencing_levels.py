@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from lxml import etree
 
-from kvmha.facts import facts_from_files
+from kvmha.cluster.facts import facts_from_files
 from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
 from tests.sim.pace import Pace

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from types import SimpleNamespace
 
-from kvmha.repositories.disk_pieces import PROGRAM
+from kvmha.actions.backup_store.disk_pieces import PROGRAM
 from tests.sim import programs
 from tests.sim.disk import Disk
 from tests.sim.files import File, Folder

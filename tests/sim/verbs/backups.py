@@ -5,9 +5,9 @@ from __future__ import annotations
 import functools
 import json
 
+from kvmha.actions.backup_store import catalog
 from kvmha.policy import backup_records
 from kvmha.policy.disk_pieces import piece_index, piece_size
-from kvmha.repositories import catalog
 from kvmha.tools import restic
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties

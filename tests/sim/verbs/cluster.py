@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.apply.host_survey import JOIN_MARK
+from kvmha.features.apply.host_survey import JOIN_MARK
 from tests.sim import clusters, invariants, mains
 from tests.sim.driver import Case
 from tests.sim.guests import STOP

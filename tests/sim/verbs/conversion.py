@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.description import primary_role
+from kvmha.cluster.description import primary_role
 from kvmha.tools.pacemaker import cib
 from tests.sim import invariants
 from tests.sim.clusters import stored

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from kvmha.copies import copy_group
+from kvmha.actions.sandbox import copy_group
 from kvmha.policy import backup_records
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-from kvmha.outages import drill_store
-from kvmha.outages.drill_records import PASSED
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import PASSED
 from tests.sim import clusters
 from tests.sim.driver import Case
 from tests.sim.guests import END

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.guests.power import BAN_S
+from kvmha.features.guests.power import BAN_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.images import catalog
+from kvmha.actions.images import catalog
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters
 from tests.sim.driver import Case

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha.gather import update_record
+from kvmha.cluster.state import update_record
+from kvmha.features.update.node_packages import INSTALL_UNIT
 from kvmha.policy.update_run import FINISHED
 from kvmha.tools.pacemaker import cib
-from kvmha.update.node_packages import INSTALL_UNIT
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
 from tests.sim.tools import qemu, timers

@@ -11,13 +11,13 @@ import threading
 import pytest
 
 from kvmha.alert import fence_race, silent_devices
-from kvmha.facts.records import FenceDevice
+from kvmha.cluster.facts.records import FenceDevice
 from kvmha.host import Host
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.network_links import Link
 from kvmha.tools.network import network_path
 from tests.fakes import FakeHost
-from tests.unit.check import examples
+from tests.unit.cluster.check import examples
 
 DEVICE = FenceDevice(id="d", agent="fence_test", params={}, targets=None, is_enabled=True, has_monitor=True, banned=())
 

@@ -10,7 +10,7 @@ import pytest
 from kvmha import alert
 from kvmha.alert import power_on, transient_standby
 from kvmha.cli.main import main
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon, crm_node, stonith_admin

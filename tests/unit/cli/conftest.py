@@ -1,3 +1,3 @@
 """The cluster and the libvirt on which the tests of kvmha guest run."""
 
-from tests.unit.guests.conftest import guest_cluster, libvirts  # noqa: F401
+from tests.unit.features.guests.conftest import guest_cluster, libvirts  # noqa: F401

@@ -7,19 +7,19 @@ import json
 import pytest
 
 from kvmha import alert
+from kvmha.actions.backup_store import cluster_records, repository
+from kvmha.actions.backup_store.repository import StoredState
 from kvmha.alert import Alert
-from kvmha.backup import maintenance, proof, proof_schedule, schedule
-from kvmha.backup.proof_schedule import ProofOutcome
-from kvmha.backup.schedule import BackupOutcome
 from kvmha.cli.main import main
-from kvmha.gather import cluster_source
+from kvmha.cluster.state import cluster_source
+from kvmha.features.backup import maintenance, proof, proof_schedule, schedule
+from kvmha.features.backup.proof_schedule import ProofOutcome
+from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import CommandTimeout
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED, BackupRecord, ProofRecord, UpkeepRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.policy.stored_backups import Backup
-from kvmha.repositories import cluster_records, repository
-from kvmha.repositories.repository import StoredState
 from tests.fakes import FakeHost
 
 NOW = 1_800_000_000.0
@@ -188,7 +188,7 @@ def test_the_backups_of_a_guest_are_listed(monkeypatch, capsys):
         id="ab12cd34ef", guest="web1", uuid="u", at=NOW, is_frozen=False, checkpoint="", disks={"vda": 10 << 30}
     )  # fmt: skip
     known = ClusterBackups(settings=SETTINGS)
-    monkeypatch.setattr("kvmha.repositories.cluster_records.read_known", lambda _host: known)
+    monkeypatch.setattr("kvmha.actions.backup_store.cluster_records.read_known", lambda _host: known)
     monkeypatch.setattr(repository, "list_backups", lambda _h, _s, guest, timeout: (backup,) if guest == "web1" else ())
     assert main(["backup", "list", "web1"], FakeHost()) == 0
     assert "ab12cd34  vda 10.0 GiB  as after a power cut" in capsys.readouterr().out
@@ -221,7 +221,7 @@ def test_what_came_of_a_start_from_a_backup_is_said_and_kept(monkeypatch, capsys
     kept = {}
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr("kvmha.copies.copy_watch.own_name", lambda _host: "n1")
+    monkeypatch.setattr("kvmha.actions.sandbox.copy_watch.own_name", lambda _host: "n1")
     monkeypatch.setattr(cluster_records, "read_known", lambda _host: ClusterBackups(settings=SETTINGS))
     monkeypatch.setattr(cluster_records, "record_proof", lambda _host, guest, record: kept.update({guest: record}))
     monkeypatch.setattr(proof, "prove_backup", lambda *_args: found)
@@ -242,7 +242,7 @@ def test_a_service_that_cannot_be_asked_is_refused(capsys, service):
 def test_no_guest_is_started_from_a_backup_where_the_cluster_comes_first(monkeypatch, capsys, change, reason):
     snapshot = ClusterSnapshot(**{"is_quorate": True, "nodes": (Node(name="n1"),), **change})
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
-    monkeypatch.setattr("kvmha.copies.copy_watch.own_name", lambda _host: "n1")
+    monkeypatch.setattr("kvmha.actions.sandbox.copy_watch.own_name", lambda _host: "n1")
     monkeypatch.setattr(cluster_records, "read_known", lambda _host: ClusterBackups(settings=SETTINGS))
     assert main(["backup", "prove", "web1"], FakeHost()) == 1
     assert capsys.readouterr().err == f"kvmha: web1: not started from its backup: {reason}\n"

@@ -9,9 +9,9 @@ from xml.sax.saxutils import quoteattr
 
 import pytest
 
-from kvmha import check, gather
 from kvmha.cli.main import main
-from kvmha.gather import node_report
+from kvmha.cluster import check
+from kvmha.cluster.state import node_facts, node_report
 from kvmha.host import Completed, Host
 from kvmha.policy import start_files
 from kvmha.policy.node_facts import NodeFacts
@@ -22,7 +22,7 @@ from kvmha.tools.pacemaker import cib, stonith_admin
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from tests.fake_psutil import use_fake_psutil
 from tests.fakes import FakeHost
-from tests.unit.check import examples
+from tests.unit.cluster.check import examples
 
 EXAMPLES = Path(examples.__file__).parent
 
@@ -257,7 +257,7 @@ def test_facts_hold_no_password(capsys):
 
 def test_facts_of_a_node_on_which_pacemaker_is_down_come_from_its_copy(capsys):
     host = Node()
-    host.files[gather.CIB_COPY] = host.commands[cib.query_argv()].encode()
+    host.files[node_facts.CIB_COPY] = host.commands[cib.query_argv()].encode()
     host.commands[cib.query_argv()] = (102, "", "Could not connect to cib_rw: Transport endpoint is not connected")
     assert run("facts", host=host) == 0
     assert len(json.loads(capsys.readouterr().out)["definitions"]) == 2

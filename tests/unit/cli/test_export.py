@@ -11,7 +11,7 @@ import yaml
 
 from kvmha.cli.main import main
 from kvmha.host import Host
-from tests.unit.guests.commands import XML, put
+from tests.unit.features.guests.commands import XML, put
 
 NOTE = "graphics vnc: reached by virtctl vnc, without its port or password"
 

@@ -7,15 +7,15 @@ import json
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.drill import preparation
-from kvmha.drill.runner import DrillRunner
+from kvmha.features.drill import preparation
+from kvmha.features.drill.runner import DrillRunner
 from kvmha.policy.drill_gates import Gate
 from kvmha.policy.fencing_proof import ATTRIBUTE
 from kvmha.tools.fencing import fence_agent
 from kvmha.tools.pacemaker import crm_mon
 from tests.unit.cli.drill.test_run import asked
-from tests.unit.gather.test_fence_trials import PASSWORD, Listening, agent, cib, device
-from tests.unit.outages.test_drill_store import outcome
+from tests.unit.cluster.downtime.test_drill_store import outcome
+from tests.unit.cluster.state.test_fence_trials import PASSWORD, Listening, agent, cib, device
 
 QUERY = ("cibadmin", "--query")
 RUNNING = """<crm_mon><summary><current_dc present="true" with_quorum="true"/></summary><nodes>

@@ -6,17 +6,17 @@ import json
 
 import pytest
 
-from kvmha.admission import libvirt_access, room_check
-from kvmha.changes import change, libvirt_domains
-from kvmha.description import cluster_yaml, render
+from kvmha.actions.admission import libvirt_access, room_check
+from kvmha.actions.guest_config import change, libvirt_domains
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.fakes import qemu_cmdline
+from tests.unit.features.guests.commands import UUID, XML, kept_domain, plan, put, refuses, run, stored, take_out
 from tests.unit.fixed_cib import (
     ONLINE,
     UNCLEAN,
 )
-from tests.unit.guests.commands import UUID, XML, kept_domain, plan, put, refuses, run, stored, take_out
 
 
 @pytest.fixture

@@ -10,10 +10,10 @@ from kvmha import decision_journal
 from kvmha.tools.domain import disk_sources
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
+from tests.unit.features.guests.commands import UUID, XML, files_of, kept_domain, put, refuses, run, stored
 from tests.unit.fixed_cib import (
     format_transition,
 )
-from tests.unit.guests.commands import UUID, XML, files_of, kept_domain, put, refuses, run, stored
 
 
 def keep(cluster):

@@ -6,13 +6,13 @@ import random
 
 import pytest
 
-from kvmha.description import cluster_yaml, render, stored_description
+from kvmha.cluster.description import cluster_yaml, render, stored_description
 from kvmha.record import plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, guest_definitions, own_properties
 from kvmha.tools.pacemaker.cib.configuration_items import is_same_value
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-from tests.unit.guests.commands import put, run, stored, take_out
+from tests.unit.features.guests.commands import put, run, stored, take_out
 
 HEAD = """\
 cluster: demo

@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from kvmha.check.hosts import HOST_RULES
 from kvmha.cli.main import main
+from kvmha.cluster.check.hosts import HOST_RULES
 from kvmha.host import CommandMissing
 from kvmha.policy.host_facts import GuestDisk, HostFacts, StorageLayer
 from kvmha.policy.node_facts import NodeFacts

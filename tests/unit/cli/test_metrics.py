@@ -7,14 +7,14 @@ import sys
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.metrics import server
+from kvmha.features.metrics import server
 from tests.fakes import FakeHost
 
 
 def test_a_missing_library_is_named_before_anybody_is_served(monkeypatch, capsys):
     monkeypatch.setitem(sys.modules, "prometheus_client", None)
-    monkeypatch.delitem(sys.modules, "kvmha.metrics.samples", raising=False)
-    monkeypatch.delitem(sys.modules, "kvmha.metrics.collector_runner", raising=False)
+    monkeypatch.delitem(sys.modules, "kvmha.features.metrics.samples", raising=False)
+    monkeypatch.delitem(sys.modules, "kvmha.features.metrics.collector_runner", raising=False)
     assert main(["metrics", "--serve", "127.0.0.1"], FakeHost()) == 2
     assert capsys.readouterr().err == (
         "kvmha: prometheus_client: Python module not installed (apt install python3-prometheus-client, or pip install "

@@ -9,7 +9,7 @@ import pytest
 from kvmha import decision_journal
 from kvmha.cli import migrate
 from kvmha.cli.main import main
-from kvmha.migration import migrate as planning
+from kvmha.features.migration import migrate as planning
 from kvmha.policy import migration_preflight
 from kvmha.policy.migration_devices import DEPENDS, MigrationReason
 from tests.fakes import FakeHost

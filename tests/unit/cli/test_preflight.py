@@ -8,9 +8,9 @@ import pytest
 
 from kvmha import decision_journal
 from kvmha.cli.main import main
-from kvmha.gather import update_record
-from kvmha.migration import placement_check, preflight
-from kvmha.migration.context import MigrationContext
+from kvmha.cluster.state import update_record
+from kvmha.features.migration import placement_check, preflight
+from kvmha.features.migration.context import MigrationContext
 from kvmha.policy import placement, update_run
 from kvmha.policy.migration_preflight import SchedulerPlacement
 from kvmha.policy.processors import CpuComparison
@@ -54,8 +54,10 @@ def libvirt(host, monkeypatch):
     """Return a libvirt that answers on no node."""
     fake = FakeLibvirt(host)
     fake.trouble[""] = UNREACHABLE
-    monkeypatch.setattr("kvmha.migration.context.Libvirt", lambda host, uri, left: fake)
-    monkeypatch.setattr("kvmha.migration.placement_check.predict_placement", lambda *_words: SchedulerPlacement())
+    monkeypatch.setattr("kvmha.features.migration.context.Libvirt", lambda host, uri, left: fake)
+    monkeypatch.setattr(
+        "kvmha.features.migration.placement_check.predict_placement", lambda *_words: SchedulerPlacement()
+    )
     return fake
 
 
@@ -118,7 +120,7 @@ def test_a_target_is_named_in_either_way_and_once(host, capsys, verb):
 )
 def test_a_preflight_asks_the_target_for_the_definition(host, monkeypatch, text, message):
     here, there = FakeLibvirt(host), FakeLibvirt(FakeHost())
-    monkeypatch.setattr("kvmha.migration.context.Libvirt", here)
+    monkeypatch.setattr("kvmha.features.migration.context.Libvirt", here)
     there.host.files["/etc/web1.xml"] = FileNotFoundError(2, "") if text is None else text.encode()
     sight = MigrationContext(host)
     guest = sight.guest("web1")
@@ -184,7 +186,7 @@ def test_huge_pages_of_the_usual_size_are_not_sought_in_ordinary_memory(host, li
     }  # fmt: skip
     for name, answer in answers.items():
         monkeypatch.setattr(libvirt, name, lambda *words, a=answer: (asked.append(words), a)[1], raising=False)
-    monkeypatch.setattr("kvmha.migration.context.MigrationContext.steal_percent", lambda _sight, _node: None)
+    monkeypatch.setattr("kvmha.features.migration.context.MigrationContext.steal_percent", lambda _sight, _node: None)
     libvirt.run_guest("web1", "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01")
     main(["preflight", "web1", "--to", "n2", "--no-probe", "--json"], host)
     (target,) = json.loads(capsys.readouterr().out)["targets"]
@@ -325,8 +327,8 @@ def test_a_dry_run_prints_its_plan_as_json_and_records_no_prediction(host, libvi
     }  # fmt: skip
     for name, answer in answers.items():
         monkeypatch.setattr(FakeLibvirt, name, lambda *_words, a=answer, **_options: a, raising=False)
-    monkeypatch.setattr("kvmha.migration.context.Libvirt", libvirt)
-    monkeypatch.setattr("kvmha.migration.context.MigrationContext.steal_percent", lambda _context, _node: None)
+    monkeypatch.setattr("kvmha.features.migration.context.Libvirt", libvirt)
+    monkeypatch.setattr("kvmha.features.migration.context.MigrationContext.steal_percent", lambda _context, _node: None)
     libvirt.run_guest("web1", "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01")
     before = dict(host.files)
     assert main([*words, "--dry-run", "--no-probe", "--json"], host) == 0

@@ -9,17 +9,17 @@ import json
 
 import pytest
 
+from kvmha.actions.status.status_page import render_page
 from kvmha.cli.main import main
-from kvmha.description import site_yaml, stored_description
-from kvmha.gather import site_state
+from kvmha.cluster.description import site_yaml, stored_description
+from kvmha.cluster.state import site_state
 from kvmha.policy import site_records
 from kvmha.policy.site import Pull, Rehearsal, Replica, SiteState
-from kvmha.status.status_page import render_page
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.pacemaker.cib import site_records as cib_records
 from tests.fakes import FakeHost
-from tests.unit.description.rooms import describe
+from tests.unit.cluster.description.rooms import describe
 
 SITE_YAML = b"name: lyon\nbackup: {repository: /srv/copy}\nsite: {of: demo, repository: /srv/a, folder: /srv/site}\n"
 

@@ -6,6 +6,8 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cli.update_lines import plan_lines
+from kvmha.features.update import cluster_record, handover
+from kvmha.features.update import plan as update_plan
 from kvmha.policy import update_run
 from kvmha.policy.drain_plan import DrainMove
 from kvmha.policy.drill_gates import Gate
@@ -13,8 +15,6 @@ from kvmha.policy.package_updates import PackageUpdate
 from kvmha.policy.update_plan import NodeUpdatePlan
 from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from kvmha.tools.pacemaker import crm_mon
-from kvmha.update import cluster_record, handover
-from kvmha.update import plan as update_plan
 from tests.fakes import FakeHost
 
 BASH = PackageUpdate(name="bash", version="5.2-2", installed="5.2-1")

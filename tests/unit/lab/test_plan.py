@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.description import cluster_yaml
+from kvmha.cluster.description import cluster_yaml
 from kvmha.host import Host
 from kvmha.lab.cluster_setup import describe_cluster
 from kvmha.lab.guest import domain_xml

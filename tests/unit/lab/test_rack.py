@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.description import cluster_yaml
+from kvmha.cluster.description import cluster_yaml
 from kvmha.lab import mains
 from kvmha.lab.cluster_setup import describe_cluster
 from kvmha.lab.plan import LabError, make_plan

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.host import CommandError, CommandTimeout, Completed
 from kvmha.lab import nodes, uml, uml_cluster_setup, xstate
 from kvmha.lab.cluster_setup import OWN_KERNEL_FACTOR, describe_cluster

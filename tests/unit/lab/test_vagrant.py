@@ -14,7 +14,7 @@ import shutil
 import pytest
 
 from kvmha import data_files
-from kvmha.description import cluster_yaml, render
+from kvmha.cluster.description import cluster_yaml, render
 from kvmha.host import Host
 from kvmha.lab import (
     host_requirements,

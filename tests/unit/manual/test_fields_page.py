@@ -5,7 +5,7 @@ from __future__ import annotations
 import importlib.machinery
 import importlib.util
 
-from kvmha.description import fields
+from kvmha.cluster.description import fields
 from manual import fields_page
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import importlib.machinery
 import importlib.util
 
-from kvmha import check
-from kvmha.check.hosts import HOST_RULES
+from kvmha.cluster import check
+from kvmha.cluster.check.hosts import HOST_RULES
 from manual import rules_page
 
 

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kvmha.alert import power_on
-from kvmha.incidents import writer
+from kvmha.features.incidents import writer
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.update_plan import order_nodes
@@ -23,37 +23,37 @@ HOSTNAME = "/proc/sys/kernel/hostname"
 
 # They name the machine to a person, or are about the machine's name itself: DRBD goes by uname -n.
 MAY_USE_HOST_NAME = {
-    "apply/described.py",
-    "apply/new_cluster.py",
-    "apply/root_shell.py",
-    "backup/machine_backup.py",
-    "copies/copy_group.py",
-    "copies/copy_watch.py",
+    "features/apply/described_definitions.py",
+    "features/apply/new_cluster.py",
+    "features/apply/root_shell.py",
+    "features/backup/machine_backup.py",
+    "actions/sandbox/copy_group.py",
+    "actions/sandbox/copy_watch.py",
     "cli/backup_restore.py",
     "cli/guest_console.py",
-    "drill/node_observer.py",
-    "gather/host_facts.py",
-    "gather/replica_disks.py",
-    "guests/console.py",
-    "guests/create.py",
-    "guests/first_boot.py",
-    "changes/pool_guest.py",
-    "imports/node_fit.py",
-    "metrics/server.py",
+    "features/drill/node_observer.py",
+    "cluster/state/host_facts.py",
+    "cluster/state/replica_disks.py",
+    "features/guests/console.py",
+    "features/guests/create.py",
+    "features/guests/first_boot.py",
+    "actions/guest_config/pool_guest.py",
+    "features/imports/node_fit.py",
+    "features/metrics/server.py",
     "nodes/__init__.py",
-    "replication/stopped_replica.py",
-    "replication/storage_report.py",
+    "actions/replication/stopped_replica.py",
+    "actions/replication/storage_report.py",
     "resources/drbd/local_replica.py",
     "resources/drbd/replica_state.py",
-    "site/answer.py",
-    "site/arrival.py",
-    "site/home_cluster.py",
-    "site/machine_standby.py",
-    "site/rehearsal_page.py",
+    "features/site/answer.py",
+    "features/site/arrival.py",
+    "features/site/home_cluster.py",
+    "features/site/machine_standby.py",
+    "features/site/rehearsal_page.py",
     "tools/pacemaker/cib/__init__.py",
     "tools/pacemaker/ended_migrations.py",
     "tools/pacemaker/last_failures.py",
-    "watch/causes.py",
+    "features/reconcile/causes.py",
 }
 
 

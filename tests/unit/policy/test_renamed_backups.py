@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.backup import manual_removal, removal
+from kvmha.actions.backup_store import catalog, differences
 from kvmha.errors import UserError
+from kvmha.features.backup import manual_removal, removal
 from kvmha.policy.backup_plan import DAY_S, BackupSettings
-from kvmha.repositories import catalog, differences
 from kvmha.tools.restic import Snapshot
 
 A, B = "aaaaaaaa-0000-4000-8000-000000000001", "bbbbbbbb-0000-4000-8000-000000000002"

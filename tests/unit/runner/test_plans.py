@@ -107,8 +107,11 @@ def test_the_table_of_seconds_names_only_what_is_there(checkout):
 
 
 def test_every_package_is_in_the_table_of_changes(checkout):
-    packages = {f"kvmha/{path.parent.name}/" for path in checkout.glob("kvmha/*/__init__.py")}
-    assert packages - changes.TESTS.keys() == set()
+    bands = {"kvmha/features/", "kvmha/actions/", "kvmha/cluster/"}
+    packages = {
+        f"{top}{path.parent.name}/" for top in {"kvmha/", *bands} for path in checkout.glob(f"{top}*/__init__.py")
+    }
+    assert packages - changes.TESTS.keys() == bands
     assert [folder for folder in changes.TESTS if not (checkout / folder).is_dir()] == []
 
 
@@ -124,7 +127,7 @@ def test_every_pattern_of_the_table_of_changes_has_a_file(files):
 
 
 def test_a_change_brings_the_tests_of_its_innermost_folder_and_itself(files):
-    changed = ["kvmha/adopt/new.py", "tests/site/test_pull.py", "README.md"]
+    changed = ["kvmha/features/adopt/new.py", "tests/site/test_pull.py", "README.md"]
     assert changes.select_files(changed, files) == [
         "tests/site/test_pull.py",
         "tests/lab/test_adopt.py",

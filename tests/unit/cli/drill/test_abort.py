@@ -10,12 +10,12 @@ import pytest
 
 from kvmha.cli.drill import run
 from kvmha.cli.main import main
-from kvmha.drill import faults, preparation
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import DrillOrder
 from kvmha.errors import UserError
+from kvmha.features.drill import faults, preparation
 from kvmha.host import SIGTERM
 from kvmha.nodes import lock
-from kvmha.outages import drill_store
-from kvmha.outages.drill_records import DrillOrder
 from kvmha.tools import ssh
 from tests.fakes import FakeHost
 

@@ -7,16 +7,16 @@ import json
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.drill import catalogue, gated_run, preparation
-from kvmha.drill.cluster_watch import ClusterNames
-from kvmha.drill.context import DrillInputs
-from kvmha.drill.preparation import Prepared
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import DrillOrder, Prediction
 from kvmha.errors import UserError
-from kvmha.outages import drill_store
-from kvmha.outages.drill_records import DrillOrder, Prediction
+from kvmha.features.drill import catalogue, gated_run, preparation
+from kvmha.features.drill.cluster_watch import ClusterNames
+from kvmha.features.drill.context import DrillInputs
+from kvmha.features.drill.preparation import Prepared
 from kvmha.policy.drill_gates import Gate
 from tests.fakes import FakeHost
-from tests.unit.outages.test_drill_store import outcome
+from tests.unit.cluster.downtime.test_drill_store import outcome
 
 
 @pytest.mark.parametrize(

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.power import shutdown
+from kvmha.actions.status import resync_status
+from kvmha.features.power import shutdown
 from kvmha.resources.drbd import before_stop
-from kvmha.status import resync_status
 from kvmha.tools.drbd import resyncs
 
 RATE_KIB = 100 << 10

@@ -77,7 +77,7 @@ def test_a_mistake_is_named_with_its_line(text, message):
 
 
 def test_what_the_templates_render_is_read(checkout):
-    from kvmha.description import cluster_yaml, render
+    from kvmha.cluster.description import cluster_yaml, render
 
     example = (checkout / "cluster-templates/three-node/cluster.yaml").read_text()
     wanted = cluster_yaml.parse(example, "cluster.yaml")

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.pools.disk_element import make_disk_element
+from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.tools.domain import disk_elements, hyperv, new_machine
 
 # As virt-install 5 writes it, in short.

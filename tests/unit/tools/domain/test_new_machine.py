@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.firmware.paths import parse_paths
-from kvmha.pools.disk_element import make_disk_element
 from kvmha.tools.domain import new_machine, parse_tree
 from kvmha.tools.domain.disks import parse_hard_disks
 

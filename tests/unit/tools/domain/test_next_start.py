@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.tools.domain import next_start, sizes
-from tests.unit.guests.commands import XML
+from tests.unit.features.guests.commands import XML
 
 MODULE = "<memory model='dimm'><target><size unit='MiB'>1024</size><node>0</node></target></memory></devices>"
 

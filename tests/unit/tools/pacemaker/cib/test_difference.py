@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.apply import apply_plan, difference_commands
-from kvmha.description import cluster_yaml, crmsh_commands, pcs_commands, render
+from kvmha.cluster.description import cluster_yaml, crmsh_commands, pcs_commands, render
+from kvmha.features.apply import apply_plan, difference_commands
 from kvmha.host import Host
 from kvmha.policy.secret_names import HIDDEN
 from kvmha.tools.pacemaker import cib, pcs

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.apply import difference_commands
+from kvmha.features.apply import difference_commands
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference, editor
 from kvmha.tools.pacemaker.cib.configuration_items import items

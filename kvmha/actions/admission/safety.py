@@ -1,0 +1,115 @@
+"""What must hold before the guests' configuration is changed: else the change might be lost, or hurt somebody."""
+
+from __future__ import annotations
+
+from kvmha.cluster.description import primary_role
+from kvmha.cluster.description.resource_ids import drbd_primary_id
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.nodes import own_name
+from kvmha.policy.program_version import parse_version
+from kvmha.remedy import advise, with_remedy
+from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate, pacemaker_ipc
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator
+
+    from kvmha.cluster.description.fields import Guest
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Cib
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+
+STATUS_TIMEOUT_S = VALIDATION_TIMEOUT_S = 30.0
+
+
+def query_status(host: Host) -> ClusterStatus:
+    """Return the cluster's status. Raises CommandError if no cluster answers."""
+    return crm_mon.query_again(host, timeout=STATUS_TIMEOUT_S)
+
+
+def own_node(host: Host, status: ClusterStatus) -> str:
+    """Return this node's name in the cluster; the host's own may have a domain."""
+    return own_name(host, (node.name for node in status.nodes))
+
+
+def list_online(status: ClusterStatus, allowed: Collection[str] = ()) -> tuple[str, ...]:
+    """Return the online nodes among those that a guest may run on, by default all."""
+    return tuple(
+        node.name
+        for node in status.nodes
+        if node.is_online and (node.name in allowed if allowed else node.kind in ("", "member"))
+    )
+
+
+def refuse_without_majority(host: Host, status: ClusterStatus) -> None:
+    """Raise UserError if the change might be lost: Pacemaker keeps the configuration of one part after a split."""
+    unseen = [node.name for node in status.nodes if node.kind in ("", "member") and not node.is_online]
+    if not status.is_quorate:
+        missing = f": {own_node(host, status)} does not see {', '.join(unseen)}" if unseen else ""
+        raise UserError(f"no quorum{missing}")
+    unclean = [node.name for node in status.nodes if node.is_unclean]
+    if unclean:
+        raise UserError(
+            f"{', '.join(unclean)}: waiting to be fenced, and a change made now might be lost",
+            "see " + advise("kvmha status"),
+        )
+
+
+def confirm_majority(host: Host) -> None:
+    """Raise CommandError if the change that was just made might be lost, so that nothing is built on it.
+
+    A split shows only some seconds after the links have failed. A change waits for that, and is then made in one part.
+    """
+    status = query_status(host)
+    if not status.has_majority:
+        problem = with_remedy(
+            "has lost contact with a node, so its last change may be lost",
+            "see " + advise("kvmha status"),
+            "repeat the command",
+        )
+        raise CommandError((f"{own_node(host, status)}:",), problem)
+
+
+def refuse_too_large(host: Host, live: Cib, after: str) -> None:
+    """Raise UserError for a configuration that Pacemaker's daemons could no longer send each other."""
+    error = pacemaker_ipc.limit_error(host, after, parse_version(live.properties.get("dc-version", "")))
+    if error:
+        raise UserError(error)
+
+
+def find_refused_options(host: Host, guests: Iterable[Guest], before: Cib, after: Cib) -> Iterator[str]:
+    """Yield what the agent says against the new parameters of guests with options: it would not start them again."""
+    for guest in guests:
+        old, new = before.resource(guest.name), after.resource(guest.name)
+        if guest.options and new is not None and (old is None or old.params != new.params):
+            refusal = crm_resource.validation_error(host, new.agent, dict(new.params), timeout=VALIDATION_TIMEOUT_S)
+            if refusal is not None:
+                yield f"{guest.name}: options: its agent would not start it: {refusal}"
+            added = set(guest.options.get(primary_role.PARAMETER, "").split())
+            for other in (other for other in after.primitives() if other.id != guest.name):
+                for disk in sorted(added.intersection(primary_role.list_named(other))):
+                    yield f"{guest.name}: options.{primary_role.PARAMETER}: {disk} is a disk of {other.id} (remove it)"
+
+
+def find_disturbed(host: Host, name: str, before: str, after: str) -> tuple[str, ...]:
+    """Return what the cluster would stop, move or restart because of a change of the guest ``name``.
+
+    That guest itself may be migrated: a changed size or preference means that, and it runs on. The Primary roles of
+    its disks go along, and go first to where it starts.
+    """
+    ties = (each for each in cib.parse(after).colocations if (each.resource, each.score) == (name, "INFINITY"))
+    own = {name, *(each.with_resource for each in ties if each.with_resource.startswith(drbd_primary_id("")))}
+    disturbed = [
+        change
+        for change in crm_simulate.simulate(host, after).disruptions()
+        if change.action not in ("start", "promote")
+        and not (change.action == "migrate" and change.subject.partition(":")[0] in own)
+    ]
+    anyway = crm_simulate.simulate(host, before).disruptions() if disturbed else ()
+    expected = {(change.action, change.subject) for change in anyway}
+    return tuple(
+        f"{change.subject}: the cluster would {change.action} it ({change.reason})"
+        for change in disturbed
+        if (change.action, change.subject) not in expected
+    )

@@ -1,0 +1,100 @@
+"""Whether a guest's disks and secrets are the same ones on all nodes that may run it, and not only of one name."""
+
+from __future__ import annotations
+
+import functools
+import json
+
+from kvmha.cluster.facts import facts_from_files
+from kvmha.cluster.state.secret_files import read_guest_secrets
+from kvmha.host import CommandTimeout
+from kvmha.nodes.access import NodeAccess
+from kvmha.policy import disk_places
+from kvmha.record import Record, plain
+from kvmha.storage.places import read_places
+from kvmha.stored_json import from_plain
+from kvmha.tools.domain import graphics_passwords
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import pool_disks
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator, Mapping
+
+    from kvmha.host import Host
+
+QUESTION = ("kvmha", "cluster", "facts", "--of-definition")
+
+TIMEOUT_S = 20.0
+
+
+class NodeThings(Record):
+    """What a node has under the names in a definition; as the fields of GuestDefinition."""
+
+    places: Mapping[str, str] = {}
+    secrets: Mapping[str, str] = {}
+
+
+def format_answer(host: Host, xml: str) -> str:
+    """Return this node's answer to QUESTION. Raises DomainXmlError."""
+    return json.dumps(plain(_read_things(host, xml)))
+
+
+def _read_things(host: Host, xml: str) -> NodeThings:
+    return NodeThings(places=read_places(host, xml), secrets=read_guest_secrets(host, xml))
+
+
+def find_objections(
+    host: Host, name: str, xml: str, after: str, *, here: str, online: Collection[str], previous: str = "",
+    planned: Collection[str] = (),
+) -> Iterator[str]:  # fmt: skip
+    """Yield the disks and secrets of a guest that differ between its nodes in the configuration ``after``.
+
+    Those of its ``previous`` definition are no objection. Other nodes are asked as far as root can log in there.
+    ``planned`` are the disks that a pool is about to make.
+    """
+
+    def read() -> tuple[NodeThings, NodeThings]:
+        return _read_things(host, xml), _read_things(host, previous) if previous else NodeThings()
+
+    try:
+        # A storage whose server is away never answers.
+        own, known = host.call_with_timeout(read, what="storage", timeout=2 * TIMEOUT_S)
+    except CommandTimeout as error:
+        yield f"{name}: not known whether its disks are shared: on {here}, {error}"
+        return
+    new_places = {path: place for path, place in own.places.items() if place and path not in known.places}
+    labels = [label for label in own.secrets if label not in known.secrets]
+    if not new_places and not labels:
+        return
+    facts = facts_from_files(cib=after)
+    allowed, paths = facts.allowed_nodes(name), facts.mounts.leave_out(name, new_places)
+    if len(allowed) < 2:
+        return
+    in_pools = {*planned, *(disk.source for disk in pool_disks.read(cib.parse(after)).values())}
+    answers = {here: own} if here in allowed else {}
+    # A pool looks at its storage itself, and of this node's own there is no more to learn.
+    if labels or not answers or any(path not in in_pools and paths[path] != disk_places.OWN for path in paths):
+        others = [node for node in allowed if node in online and node != here]
+        answers.update(_query_nodes(NodeAccess(host, here), others, graphics_passwords.take_out(xml)[0]))
+    for path in paths:
+        if why := disk_places.describe_unshared({node: each.places.get(path, "") for node, each in answers.items()}):
+            remedy = "put it on shared storage or into a pool; or give nodes=NODE for one node, without failover"
+            yield f"{name}: {path} is no shared disk: {why} ({remedy})"
+    for label in labels:
+        digests = {node: each.secrets[label] for node, each in answers.items() if label in each.secrets}
+        first = next(iter(digests), "")
+        for node in (node for node, digest in digests.items() if digest != digests[first]):
+            remedy = "set the same value on all nodes with virsh secret-set-value"
+            yield f"{name}: the secret {label} has another value on {node} than on {first} ({remedy})"
+
+
+def _query_nodes(access: NodeAccess, nodes: list[str], xml: str) -> dict[str, NodeThings]:
+    """Return the answers of those nodes that give one; an older kvmha does not."""
+
+    def query(node: str) -> NodeThings:
+        return from_plain(NodeThings, json.loads(access.host_of(node).run(*QUESTION, given=xml, timeout=TIMEOUT_S).out))
+
+    calls = [functools.partial(query, node) for node in nodes]
+    answers = access.host.call_in_parallel(calls, what="kvmha", timeout=TIMEOUT_S + 1.0) if calls else []
+    return {node: answer for node, answer in zip(nodes, answers) if isinstance(answer, NodeThings)}

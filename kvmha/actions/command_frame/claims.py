@@ -1,0 +1,197 @@
+"""The claims of commands on guests: taken, released and read here. ``policy.claims`` has the rules.
+
+Each node has its claims in a file, and publishes them as a private attribute. That needs no ssh, aborts no transition,
+and goes when the node leaves the cluster. Pacemaker's scheduler and the agents know nothing of it.
+
+Invariants: a claim counts only while its task runs. A command goes on only after its own claim has come back from the
+cluster, and all nodes get the attributes in one order: so of two commands, at least the later one sees the other.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+
+from kvmha.actions.command_frame import tasks
+from kvmha.host import CommandError
+from kvmha.nodes import lock
+from kvmha.policy.claims import STOP, Claim, describe, is_rival
+from kvmha.record import plain
+from kvmha.remedy import advise, with_remedy
+from kvmha.stored_json import from_plain
+from kvmha.tools.pacemaker import attrd_updater
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from kvmha.host import Host
+    from kvmha.nodes.access import NodeAccess
+
+ATTRIBUTE, FILE, FORMAT = "kvmha-claims", "/run/kvmha/claims.json", 1
+
+TIMEOUT_S, POLL_S = 30.0, 0.05
+
+TIE_S = 2.0
+"""Seconds for which, of two commands that see each other, that of the first node waits for the other to give way."""
+
+
+def read_own(host: Host) -> list[Claim]:
+    """Return the claims of the commands that run on this node."""
+    try:
+        claims = _parse(host.read(FILE))
+    except (OSError, CommandError):
+        return []
+    return [claim for claim in claims if tasks.is_running(host, claim.task)]
+
+
+def query(access: NodeAccess) -> list[Claim]:
+    """Return the claims of all nodes, the oldest first; without a cluster those of this one. Raises CommandError.
+
+    Those of another node's dead commands are among them until that node has published its claims again.
+    """
+    others = (claim for claim in _query_published(access.host) or () if claim.node != access.here)
+    return sorted((*read_own(access.host), *others), key=lambda claim: claim.since)
+
+
+def query_mark(host: Host) -> str:
+    """Return a text that changes when a command takes or ends a claim, however short; empty if that is not known."""
+    with contextlib.suppress(CommandError):
+        return str(sorted((attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).items()))
+    return ""
+
+
+def publish(access: NodeAccess) -> None:
+    """End the claims of this node's dead commands, and give the cluster those that it has lost. Raises CommandError."""
+    host = access.host
+    published = _query_published(host)
+    own = [claim for claim in published or () if claim.node == access.here]
+    if read_own(host) != own or (not own and host.exists(FILE)):
+        _store(host, lambda claims: claims, is_cluster=published is not None)
+
+
+class Claimant:
+    """One command that wants a claim. Methods raise HeldError while another command has the guest, and CommandError."""
+
+    def __init__(self, access: NodeAccess, claim: Claim) -> None:
+        self._access, self._host, self._claim = access, access.host, claim
+        self._silent: set[str] = set()
+
+    def check(self) -> bool:
+        """Refuse a claim that could not be taken now; tell whether a cluster runs here."""
+        published = _query_published(self._host)
+        self._refuse(self._find_own_rival(read_own(self._host)) or self._find_other_rival(published or ()))
+        return published is not None
+
+    @contextlib.contextmanager
+    def hold(self) -> Iterator[None]:
+        """Hold the claim."""
+        claim, is_cluster = self._claim, None
+
+        def add(claims: list[Claim]) -> list[Claim]:
+            self._refuse(self._find_own_rival(claims))
+            return [*claims, claim]
+
+        try:
+            with contextlib.suppress(*((CommandError, OSError) if claim.kind == STOP else ())):
+                is_cluster = self.check()
+                _store(self._host, add, is_cluster=is_cluster)
+                if is_cluster and claim.kind != STOP:
+                    self._confirm()
+            yield
+        finally:
+            # Where that fails, the claim ends with its task.
+            with contextlib.suppress(CommandError, OSError):
+                if is_cluster is not None:
+                    _store(self._host, lambda claims: _without(claims, claim), is_cluster=is_cluster, ended=claim.task)
+
+    def _confirm(self) -> None:
+        """Wait until the cluster has the claim, and no rival that was taken at the same time."""
+        host, since = self._host, self._host.now()
+        for _ in host.poll(TIMEOUT_S, POLL_S):
+            published = _query_published(host) or ()
+            if self._claim in published:
+                rival = self._find_other_rival(published)
+                if rival is None or rival.node < self._claim.node or host.now() > since + TIE_S:
+                    return self._refuse(rival)
+        raise CommandError(
+            (attrd_updater.PROGRAM,),
+            with_remedy(
+                f"has not recorded this command's lock within {TIMEOUT_S:.0f} s", "see " + advise("kvmha status")
+            ),
+        )
+
+    def _find_own_rival(self, claims: Iterable[Claim]) -> Claim | None:
+        return next((held for held in claims if is_rival(held, self._claim)), None)
+
+    def _find_other_rival(self, published: Iterable[Claim]) -> Claim | None:
+        rivals = (held for held in published if held.node != self._claim.node and is_rival(held, self._claim))
+        return next(filter(self._may_run, rivals), None)
+
+    def _may_run(self, held: Claim) -> bool:
+        """Tell whether another node's command runs; unknown counts as yes, and such a node is asked once."""
+        if held.node not in self._silent:
+            try:
+                return lock.is_held_on(self._access, held.node, tasks.lock_path(held.task))
+            except CommandError:
+                self._silent.add(held.node)
+        return True
+
+    def _refuse(self, rival: Claim | None) -> None:
+        if rival is None:
+            return
+        shared = ", ".join(guest for guest in self._claim.guests if guest in rival.guests)
+        problem = f"{shared}: another command works on it" if shared else "another command migrates guests"
+        remedies = ["wait for its end"]
+        if rival.node in self._silent:
+            if_dead = "if that command has died, run"
+            remedies.append(
+                advise("kvmha tasks", "to end its claim", node=rival.node, place=f"on {rival.node}", condition=if_dead)
+            )
+        raise lock.HeldError(f"{problem}: {describe(rival, self._host.wall_clock())}", *remedies)
+
+
+def _without(claims: list[Claim], claim: Claim) -> list[Claim]:
+    """Return claims without one; a step of a command may have taken an equal one."""
+    index = claims.index(claim) if claim in claims else len(claims)
+    return claims[:index] + claims[index + 1 :]
+
+
+def _store(host: Host, edit: Callable[[list[Claim]], list[Claim]], *, is_cluster: bool, ended: str = "") -> None:
+    """Change this node's claims, and publish them; the task whose claim has ``ended`` stays there as a mark."""
+    held = host.lock(f"{FILE}.lock", timeout=TIMEOUT_S)
+    if held is None:
+        raise CommandError(
+            (FILE,), with_remedy(f"is locked by another command for {TIMEOUT_S:.0f} s", "see " + advise("kvmha tasks"))
+        )
+    try:
+        claims = edit(read_own(host))
+        text = json.dumps({"format": FORMAT, "claims": plain(claims), "ended": ended}, separators=(",", ":"))
+        if claims:
+            host.write(FILE, text)
+        if is_cluster:
+            # Without the signs that versions of Pacemaker escape in different ways.
+            value = re.sub(r"[&<>']|\\\\", lambda sign: f"\\u{ord(sign[0][0]):04x}", text).replace('"', "'")
+            attrd_updater.write(host, ATTRIBUTE, value if claims or ended else "", timeout=TIMEOUT_S)
+        if not claims:
+            # Last: while it is there, the timer publishes.
+            host.remove(FILE)
+    finally:
+        host.unlock(held)
+
+
+def _query_published(host: Host) -> list[Claim] | None:
+    """Return the claims that the cluster has; None if none runs here."""
+    values = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S)
+    return None if values is None else [claim for text in values.values() for claim in _parse(text.replace("'", '"'))]
+
+
+def _parse(text: str) -> list[Claim]:
+    try:
+        values = json.loads(text)
+        if values["format"] > FORMAT:
+            raise CommandError((f"{ATTRIBUTE}:",), "written by a newer kvmha (upgrade kvmha on this node)")
+        return [from_plain(Claim, each) for each in values["claims"]]
+    except (ValueError, KeyError, TypeError) as error:
+        raise CommandError((f"{ATTRIBUTE}:",), f"cannot be parsed: {error}") from None

@@ -1,0 +1,118 @@
+"""A configuration that has lost against that of another node: what is missing of it, and where it is kept."""
+
+from __future__ import annotations
+
+import time
+
+from kvmha.cluster.description import stored_description
+from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, PRIMARY_AGENT
+from kvmha.policy.formats import format_count
+from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.remedy import advise
+from kvmha.tools.pacemaker.cib import guest_definitions, own_properties, pool_disks
+from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Document
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+
+FOLDER = "/var/lib/kvmha/lost-configurations"
+"""It has a folder for each, with cib.xml, the guests' definitions, DRBD's files, and MISSING."""
+
+MISSING = "missing"
+"""A line for each thing that the cluster lacks. People remove this file when they have seen to it."""
+
+ATTRIBUTE = "kvmha-lost-configuration"
+"""The transient attribute of the node that keeps one: the path of MISSING, a space, and a summary."""
+
+MOST_NAMED = 8
+
+
+def read_definitions(document: Document) -> dict[str, StoredDefinition]:
+    """Return the definitions of a configuration; none if they are damaged."""
+    try:
+        return guest_definitions.read(document.root)
+    except DefinitionsError:
+        return {}
+
+
+def find_missing(shared: Document, own: Document, live: Document) -> list[str]:
+    """Return the changes from ``shared`` to ``own`` that ``live`` does not have. Raises UserError."""
+    before, after, now = map(_list_contents, (shared, own, live))
+    lost = [name for name in after | before if after.get(name) not in (before.get(name), now.get(name))]
+    return [
+        *(name for name in lost if name not in now),
+        *(f"changes of {name}" for name in lost if name in now and name in after),
+        *(f"the removal of {name}" for name in lost if name not in after),
+    ]
+
+
+def _list_contents(document: Document) -> dict[str, object]:
+    """Return what people have configured, by its name in a message."""
+    records = document.records
+    definitions = read_definitions(document)
+    contents: dict[str, object] = {}
+    for resource in records.primitives():
+        if resource.agent in GUEST_AGENTS:
+            stored = definitions.get(resource.params.get("domain", ""))
+            contents[f"guest {resource.id}"] = (resource.params, resource.meta, stored and stored.xml)
+        elif resource.agent not in (*DRBD_AGENTS, PRIMARY_AGENT):
+            contents[f"resource {resource.id}"] = (resource.params, resource.meta)
+    for disk in pool_disks.read(records).values():
+        contents[f"disk {disk.name} in {disk.pool}"] = (disk.id, disk.size)
+    contents["cluster.yaml"] = own_properties.read(records, stored_description.PROPERTY)
+    return contents
+
+
+def keep(host: Host, own: Document, missing: list[str]) -> str:
+    """Keep a configuration with the list of what is missing of it; return the folder. Raises OSError."""
+    folder = f"{FOLDER}/{time.strftime('%Y%m%dT%H%M%S', time.gmtime(host.wall_clock()))}"
+    host.write(f"{folder}/cib.xml", own.text, mode=0o600)
+    for name, stored in read_definitions(own).items():
+        host.write(f"{folder}/guests/{name.replace('/', '_')}.xml", stored.xml, mode=0o600)
+    host.write(f"{folder}/{MISSING}", "".join(f"{line}\n" for line in missing))
+    return folder
+
+
+def set_resources_aside(host: Host, own: Document, live: Document, folder: str) -> None:
+    """Move the DRBD files of disks that the cluster lacks to a folder; their volumes stay. Raises OSError, UserError.
+
+    The cluster may have given their devices and ports to new disks, which could get no replica here.
+    """
+    from kvmha.actions.pools import drbd_node
+
+    for name in sorted(pool_disks.read(own.records).keys() - pool_disks.read(live.records).keys()):
+        path = f"{drbd_node.FOLDER}/{name}.res"
+        if host.exists(path):
+            host.write(f"{folder}/drbd/{name}.res", host.read(path), mode=0o600)
+            host.remove(path)
+
+
+def summarize(missing: list[str]) -> str:
+    """Return a list of missing things for a sentence."""
+    named = ", ".join(missing[:MOST_NAMED])
+    rest = missing[MOST_NAMED:]
+    return f"{named}, and {format_count(len(rest), 'more change')}" if rest else named
+
+
+def make_attribute(host: Host) -> str:
+    """Return what this node has to tell: the oldest loss that nobody has seen to, or nothing. Raises OSError."""
+    paths = (f"{FOLDER}/{name}/{MISSING}" for name in sorted(host.list_names(FOLDER)))
+    path = next(filter(host.exists, paths), "")
+    return f"{path} {summarize(host.read(path).splitlines())}" if path else ""
+
+
+def make_points(status: ClusterStatus) -> list[ProtectionPoint]:
+    """Return the lines of the status."""
+    points = []
+    for node in status.nodes:
+        path, _, summary = node.attributes.get(ATTRIBUTE, "").partition(" ")
+        if path:
+            text = f"the configuration of {node.name} was replaced when it joined; missing now: {summary}"
+            condition = f"take what you need from {path.rpartition('/')[0]}; then"
+            remedy = advise(("rm", path), node=node.name, condition=condition)
+            points.append(ProtectionPoint(name="lost changes", level=REDUCED, said=text, remedy=remedy))
+    return points

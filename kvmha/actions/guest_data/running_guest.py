@@ -1,0 +1,80 @@
+"""A guest on the node that runs it, through that node's libvirt: cut its power, and find out how it has ended."""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.actions.admission import libvirt_access
+from kvmha.cluster.state.guest_identity import effective_params, read_guest_identity
+from kvmha.host import CommandError
+from kvmha.policy.guest import GuestIdentity
+from kvmha.resources.virtual_domain.definition import parse_domain
+from kvmha.tools.libvirt import LibvirtError, domain_log
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Cib
+
+SHUTDOWN, POWER_CUT, SAVED, CRASHED, UNKNOWN = "shutdown", "power-cut", "saved", "crashed", "unknown"
+
+ENDINGS = {"shutdown": SHUTDOWN, "destroyed": POWER_CUT, "saved": SAVED, "crashed": CRASHED}
+"""By the reason in libvirt's log."""
+
+DESTROY_TIMEOUT_S = 60.0
+
+
+def find_identity(host: Host, live: Cib, name: str) -> GuestIdentity:
+    """Return by what libvirt knows a guest, as far as its parameters and this node's files tell."""
+    uuid, domain = read_guest_identity(host, live, name)
+    return GuestIdentity(name=domain, uuid=uuid) if uuid else parse_domain(domain)
+
+
+class RunningGuest:
+    """One run of a guest."""
+
+    def __init__(self, host: Host, live: Cib, name: str, node: str) -> None:
+        self._host, self._uri = host, libvirt_access.node_uri(host, effective_params(live, name), node)
+        self._identity, self._number = find_identity(host, live, name), None
+        with contextlib.suppress(CommandError):
+            libvirt = libvirt_access.connect(host, self._uri)
+            domain = libvirt.domain(self._identity)
+            if domain is not None:
+                self._identity, self._number = domain.identity, libvirt.number(domain.identity)
+
+    def cut_power(self) -> None:
+        """End the guest at once; one that has ended, or was started again, is left alone. Raises CommandError."""
+        libvirt = libvirt_access.connect(self._host, self._uri, timeout=DESTROY_TIMEOUT_S)
+        number = libvirt.number(self._identity)
+        if number is None or self._number not in (None, number):
+            return
+        try:
+            libvirt.destroy(self._identity, DESTROY_TIMEOUT_S)
+        except LibvirtError:
+            # It may have ended by itself just now.
+            if libvirt.number(self._identity) is not None:
+                raise
+
+    def abort_migration(self) -> None:
+        """Have libvirt give up a migration from this node, if there is one. Raises CommandError."""
+        libvirt = libvirt_access.connect(self._host, self._uri)
+        if libvirt.job(self._identity) == "migration out":
+            libvirt.abort_job(self._identity)
+
+    def query_ending(self) -> str:
+        """Return how the run has ended.
+
+        It is UNKNOWN if libvirt did not answer before: that takes the end by an agent's signal for a shutdown.
+        """
+        if self._number is None:
+            return UNKNOWN
+        path, limit = domain_log.log_path(self._identity.name), libvirt_access.LIBVIRT_TIMEOUT_S
+        try:
+            tail = libvirt_access.connect(self._host, self._uri).read_file_tail(
+                path, domain_log.TAIL_BYTES, limit=limit
+            )
+        except CommandError:
+            return UNKNOWN
+        # The next run may have begun.
+        reason = domain_log.parse_end_reason(tail) or domain_log.parse_end_reason(tail.rpartition(domain_log.START)[0])
+        return ENDINGS.get(reason, UNKNOWN)

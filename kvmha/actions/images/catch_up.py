@@ -1,0 +1,106 @@
+"""Bring this node's copies into line with the cluster's list: after it was away, or has joined."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+
+from kvmha.actions.admission import safety
+from kvmha.actions.guest_config.guest_store import query_cluster
+from kvmha.actions.images import catalog, inventory, node_copies, own_copies
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.lock import HeldError
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import own_properties
+from kvmha.tools.systemd import background, systemctl
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from kvmha.actions.command_frame.progress import Say
+    from kvmha.actions.images.catalog import Image
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Document
+
+UNIT, RETRY, TIMEOUT_S = "kvmha-images", "5min", 30.0
+
+
+def start_if_due(host: Host, live: Document, here: str) -> bool:
+    """Start the service that catches up, if there is work: a copy takes too long for the watch.
+
+    Tell whether no image is being written, whose command may yet die. Raises CommandError.
+    """
+    drafts = own_copies.list_drafts(host)
+    has_leftovers = _list_removed(host, live, here) or any(own_copies.is_free(host, name) for name in drafts)
+    if has_leftovers or _list_lacking(host, live):
+        settings = ("Restart=on-failure", f"RestartSec={RETRY}", f"Nice={background.NICENESS}")
+        words = (*(f"--property={setting}" for setting in settings), *node_copies.AT_NODE, "--catch-up")
+        done = host.run(*systemctl.transient_argv(UNIT, *words), timeout=TIMEOUT_S, ok=None)
+        # One that is there already reads the list again before it ends.
+        if done.rc and "already" not in done.err:
+            raise CommandError((f"{UNIT}:",), f"cannot be started: {done.err.strip()}")
+    return not drafts
+
+
+def catch_up(host: Host, say: Say) -> list[str]:
+    """Delete the copies of removed images, and fetch those that are missing; return the errors. Raises UserError."""
+    errors, tried = list[str](), set[str]()
+    while True:
+        tidy_up(host, say)
+        live = query_cluster(host)
+        image = next((each for each in _list_lacking(host, live) if each.file not in tried), None)
+        if image is None:
+            return errors
+        tried.add(image.file)
+        status = safety.query_status(host)
+        answers = node_copies.query(_access(host), live.records, safety.list_online(status))
+        try:
+            node_copies.fetch(_access(host), image, [node for node, each in answers.items() if each.has(image)])
+            say(f"{image.name}: this node now has a copy of the image")
+        except UserError as error:
+            errors.append(str(error))
+
+
+def fetch_image(host: Host, name: str, holders: Iterable[str]) -> None:
+    """Fetch one image from one of these nodes. Raises UserError."""
+    node_copies.fetch(_access(host), catalog.find(query_cluster(host).records, name), holders)
+
+
+def tidy_up(host: Host, say: Say) -> None:
+    """Delete the drafts of dead commands, and the copies of removed images. Raises UserError, CommandError."""
+    status = safety.query_status(host)
+    safety.refuse_without_majority(host, status)
+    here = safety.own_node(host, status)
+    for name in own_copies.list_drafts(host):
+        with contextlib.suppress(HeldError), own_copies.hold(host, name):
+            say(f"{name}: deleting the incomplete copy that an interrupted command has left")
+    for file in _list_removed(host, query_cluster(host), here):
+        path = f"{catalog.FOLDER}/{file}"
+        # Who adds an image holds it until it is listed.
+        with contextlib.suppress(HeldError), own_copies.hold(host, catalog.name_image(path)):
+            if file in _list_removed(host, live := query_cluster(host), here):
+                if host.exists(path) and path in inventory.list_unlisted(host, live.records):
+                    say(f"{path}: deleting it, as the image was removed")
+                    host.remove(path)
+                note = functools.partial(own_properties.change_notes, block=catalog.REMOVED, node=here, done=[file])
+                cib.apply_edit(host, note)
+
+
+def _access(host: Host) -> NodeAccess:
+    return NodeAccess(host, safety.own_node(host, safety.query_status(host)))
+
+
+def _list_lacking(host: Host, live: Document) -> list[Image]:
+    images = catalog.read(live.records).values()
+    own = node_copies.read_own(host, live.records) if images else None
+    return [image for image in images if own is not None and own.lacks(image)]
+
+
+def _list_removed(host: Host, live: Document, here: str) -> list[str]:
+    """Return the files that this node is to delete, but those that a guest still has."""
+    files = set(filter(catalog.FILE.fullmatch, own_properties.read_notes(live.records, catalog.REMOVED, here)))
+    unused = files - node_copies.read_own(host, live.records).users.keys() if files else ()
+    return [file for file in sorted(unused) if not inventory.list_defined(f"{catalog.FOLDER}/{file}", live.root)]

@@ -1,0 +1,27 @@
+"""The nodes of which it is certain that their replicas are down, so that a pair goes on without them.
+
+Invariant: a node that is only not seen is not among them. It may run guests, and have quorum of its own.
+"""
+
+from __future__ import annotations
+
+from kvmha.cluster.description.primary_role import REPLICA_AGENT
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+
+
+def list_off(status: ClusterStatus) -> set[str]:
+    """Return the nodes that were fenced, or have left in order."""
+    if not (status.has_majority and status.is_fencing_on):
+        return set()
+    return {node.name for node in status.nodes if not (node.is_online or node.is_pending or node.is_maintenance)}
+
+
+def list_absent(status: ClusterStatus) -> set[str]:
+    """Return these nodes, and those in standby on which the cluster has stopped all replicas."""
+    replicas = (each for each in status.resources if each.agent == REPLICA_AGENT and each.pending != "Monitoring")
+    busy = {node for each in replicas for node in each.nodes}
+    drained = {node.name for node in status.nodes if node.is_online and node.is_standby and not node.is_maintenance}
+    return list_off(status) | (drained - busy if status.has_majority else set())

@@ -1,0 +1,233 @@
+"""Hold DRBD disks for a command: where guests promote their own disks, one that no guest has open is Secondary.
+
+Invariant: no hold outlasts its command. On this node it is a lock of the process; on another one it is a lease, which
+ends by itself. Disks that a resource of the cluster promotes, and all that are not DRBD, are passed over.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+
+from kvmha import DRBD_MAJOR, HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX, running_command
+from kvmha.actions.admission import safety
+from kvmha.errors import UserError, advise_again
+from kvmha.host import CommandError, ending_with_us
+from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.ocf.agent import OcfError
+from kvmha.remedy import advise
+from kvmha.resources.drbd import held_role
+from kvmha.tools import drbd
+from kvmha.tools.pacemaker import attrd_updater, cib, promotion_constraints
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.host import Host
+    from kvmha.policy.replica import Replica
+    from kvmha.tools.domain.disks import Disk
+
+TIMEOUT_S = 30.0
+
+LEASE_S, POLL_S = 45.0, 0.5
+"""A lease ends so long after its last renewal: a cut line tells a node nothing. A guest's start waits longer."""
+
+WATCH_INTERVAL_S = 5.0
+"""Between two looks of a long copy at the cluster, and between two renewals."""
+
+GRANTED = "lease: "
+"""What the line begins with by which a node names the file of a lease."""
+
+STEP = ("kvmha", "drbd", "promote")
+
+
+def choose_held(host: Host, resources: Iterable[str]) -> list[str]:
+    """Return those resources whose Primary role a guest or a command holds. Raises CommandError."""
+    names = list(dict.fromkeys(filter(None, resources)))
+    text = cib.query(host) if names else ""
+    holders = ((name, promotion_constraints.parse(text, name).holder) for name in names)
+    return [name for name, holder in holders if holder is not None and holder.is_held]
+
+
+def is_current_on(attributes: Mapping[str, str], resources: Iterable[str]) -> bool:
+    """Tell by a node's attributes whether all these resources may be promoted there."""
+    return all(attributes.get(f"{PROMOTION_SCORE_PREFIX}{name}") for name in resources)
+
+
+def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> list[str]:
+    """Return what ``choose_held`` does. Raises UserError unless a node, by default this one, can hold them now."""
+    held = choose_held(host, resources)
+    if not held:
+        return held
+    status = safety.query_status(host)
+    node = node or safety.own_node(host, status)
+    for name in held:
+        promoted = attrd_updater.query_all(host, HELD_ROLE_PREFIX + name, timeout=TIMEOUT_S) or {}
+        for other in sorted(promoted.keys() - {node}):
+            remedy = "a guest or a command uses it there: wait until that ends, or see " + advise("kvmha drbd status")
+            raise UserError(f"{name}: is Primary on {other}", remedy)
+        current = [each.name for each in status.nodes if each.is_online and is_current_on(each.attributes, [name])]
+        if node not in current:
+            remedy = (
+                advise_again(f"run the command on {current[0]}", node=current[0])
+                if current
+                else "see " + advise("kvmha drbd status")
+            )
+            raise UserError(f"{name}: its replica on {node} is down, or not current", remedy)
+    return held
+
+
+def is_dry_run() -> bool:
+    """Tell whether the command is a dry run, which promotes nothing, and so cannot open a device that is closed."""
+    operation: Operation | None = running_command.operation.get()
+    return operation is not None and operation.is_dry_run
+
+
+@contextlib.contextmanager
+def hold(host: Host, resources: Iterable[str], node: str = "") -> Iterator[Callable[[], None] | None]:
+    """Have resources promoted on a node, by default this one; a dry run is only refused alike.
+
+    Gives None if there is nothing to hold, else a function that renews the hold: on another node a device has to be
+    opened by a guest, or this be called, within LEASE_S. Raises UserError, CommandError.
+    """
+    held = refuse_unavailable(host, resources, node)
+    if not held or is_dry_run():
+        yield None
+        return
+    access = NodeAccess(host)
+    with contextlib.ExitStack() as stack:
+        leases = []
+        for name in held:
+            if node in ("", access.here):
+                _hold_here(stack, host, name)
+            else:
+                leases.append(stack.enter_context(_lease(access, node, name)))
+
+        def renew() -> None:
+            if leases:
+                access.run(node, "touch", *leases, timeout=LOGIN_TIMEOUT_S)
+
+        yield renew
+
+
+def _hold_here(stack: contextlib.ExitStack, host: Host, resource: str) -> None:
+    try:
+        stack.enter_context(held_role.hold(host, resource))
+    except OcfError as error:
+        raise UserError(error.reason, "see " + advise(f"kvmha drbd promote {resource}")) from None
+
+
+def keep(host: Host, resources: Iterable[str]) -> None:
+    """Hold resources on this node until ``release``, or the end of the command's frame. Raises as ``hold``."""
+    operation: Operation = running_command.operation.get()
+    for name in resources:
+        operation.keep(f"drbd {name}", hold(host, [name]))
+
+
+def release(resources: Iterable[str]) -> None:
+    """End the holds of ``keep``, as before a guest is started on these resources."""
+    operation: Operation | None = running_command.operation.get()
+    if operation is not None:
+        for name in resources:
+            operation.release(f"drbd {name}")
+
+
+def demote_unused(host: Host, resource: str, node: str) -> None:
+    """Demote a resource that a guest has closed, sooner than its monitor would. A failure is left to that."""
+    access = NodeAccess(host)
+    with contextlib.suppress(CommandError):
+        if not choose_held(host, [resource]):
+            return
+        if node == access.here:
+            held_role.HeldRole(host, resource).release()
+        else:
+            access.run(node, *STEP, resource, "--release", timeout=LOGIN_TIMEOUT_S + held_role.LIMIT)
+
+
+# ------------------------------------------------------------------- by their paths
+
+
+def find_replicas(host: Host, paths: Iterable[str]) -> dict[str, Replica]:
+    """Return this node's replicas by path, for those paths that are their devices. Raises CommandError."""
+    minors = {}
+    for path in filter(None, paths):
+        with contextlib.suppress(OSError):
+            if host.kind(path) == "block device" and (number := host.device_number(path))[0] == DRBD_MAJOR:
+                minors[path] = number[1]
+    events = host.run(*drbd.events_argv(statistics=True), timeout=TIMEOUT_S).out if minors else ""
+    replicas = drbd.parse_events(events)
+    return {path: replica for path, minor in minors.items() for replica in replicas if minor in replica.minors}
+
+
+def hold_disks(host: Host, disks: Iterable[Disk]) -> contextlib.AbstractContextManager[Callable[[], None] | None]:
+    """Hold the disks of a definition on this node."""
+    return hold(host, (replica.resource for replica in find_replicas(host, (disk.path for disk in disks)).values()))
+
+
+def query_closed_size(host: Host, disk: Disk) -> int:
+    """Return the bytes of a disk that is closed, if a check can or must do without opening it; else 0.
+
+    Raises as ``hold``.
+    """
+    size = query_closed(host, [disk.path]).get(disk.path, 0)
+    return size if disk.image.is_plain or is_dry_run() else 0
+
+
+def query_closed(host: Host, paths: Iterable[str]) -> dict[str, int]:
+    """Return the bytes of those devices that only a hold would open on this node, by path. Raises as ``hold``."""
+    replicas = {path: replica for path, replica in find_replicas(host, paths).items() if not replica.is_promoted}
+    held = refuse_unavailable(host, (replica.resource for replica in replicas.values()))
+    return {
+        path: (volume.size_kib or 0) * 1024
+        for path, replica in replicas.items()
+        for volume in replica.volumes
+        if replica.resource in held and volume.minor == host.device_number(path)[1]
+    }
+
+
+# ------------------------------------------------------------------- on another node
+
+
+@contextlib.contextmanager
+def _lease(access: NodeAccess, node: str, resource: str) -> Iterator[str]:
+    """Have another node hold a resource, and give the file of the lease there."""
+    host, code = access.host, None
+    pid, fd = host.start_streaming(*ending_with_us(), *access.argv(node, *STEP, resource, "--hold"))
+    try:
+        with open(fd, encoding="utf-8", errors="replace") as output:
+            last = "no answer"
+            while not (line := output.readline()).startswith(GRANTED):
+                if not line:
+                    raise CommandError((f"{node}:",), f"cannot make {resource} Primary: {last.removeprefix('kvmha: ')}")
+                last = line.strip() or last
+            path = line.removeprefix(GRANTED).strip()
+            try:
+                yield path
+            finally:
+                with contextlib.suppress(CommandError):
+                    access.run(node, "rm", "-f", path, timeout=LOGIN_TIMEOUT_S)
+                    code = host.wait(pid, timeout=held_role.LIMIT)
+    finally:
+        if code is None:
+            host.end(pid)
+
+
+def serve_lease(host: Host, resource: str, say: Callable[[str], None]) -> None:
+    """Hold a resource until the file of its lease is removed or no longer touched, or ``say`` fails. Raises as hold."""
+    path = f"{held_role.lock_path(resource)}-{os.getpid()}"
+    with hold(host, [resource]):
+        host.write(path, "")
+        try:
+            say(f"{GRANTED}{path}")
+            stamp, renewed_at = 0.0, host.now()
+            with contextlib.suppress(FileNotFoundError):
+                while host.now() - renewed_at < LEASE_S:
+                    if stamp != (stamp := host.changed_at(path)):
+                        renewed_at = host.now()
+                    # Only a write shows that the caller was killed.
+                    say("")
+                    host.sleep(POLL_S)
+        finally:
+            host.remove(path)

@@ -1,0 +1,28 @@
+"""The pools of the running cluster, for a command that is about no guest."""
+
+from __future__ import annotations
+
+from kvmha.actions.admission import safety
+from kvmha.actions.pools.cluster_pools import ClusterPools
+from kvmha.cluster.state import cluster_source
+from kvmha.errors import UserError
+from kvmha.tools.pacemaker import cib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.host import Host
+
+
+def open_pools(host: Host, report: Callable[[str], None]) -> ClusterPools:
+    """Return the pools. Raises CommandError if no cluster answers, UserError if its description cannot be read."""
+    document = cib.query_document(host)
+    described, unread = cluster_source.read_node_description(host, document.root)
+    if described is None:
+        described, problems = cluster_source.read_applied_description(document.records)
+        if described is None and problems:
+            raise UserError(problems[0])
+    for message in unread:
+        report(message)
+    return ClusterPools(host, document.records, described, safety.query_status(host), report)

@@ -1,0 +1,81 @@
+"""The constraints that keep a replica from a node on which it is missing or too small, until that is repaired.
+
+Invariant: the ban is written before the node could start the replica, and goes after the replica is made. Its start
+would fail without the volumes, and DRBD gives up the connection to a replica that is too small.
+"""
+
+from __future__ import annotations
+
+from kvmha.cluster.description.resource_ids import drbd_clone_id
+from kvmha.policy.pool_state import PoolProblem, name_first
+from kvmha.policy.pools import MISSING, TOO_SMALL
+from kvmha.policy.protection import REDUCED
+from kvmha.remedy import advise
+from kvmha.tools.pacemaker.cib import editor
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from kvmha.policy.pool_state import PoolSample
+    from kvmha.policy.pools import PoolDisk
+    from kvmha.tools.pacemaker.cib import Cib, Element
+
+WORDS = {MISSING: "has no replica of", TOO_SMALL: "has too small a replica of"}
+
+
+def _ban_id(clone: str, node: str, reason: str) -> str:
+    return f"{clone}-on-{node}-{reason}"
+
+
+def read(live: Cib, disk: PoolDisk) -> dict[str, str]:
+    """Return by node why it may not run its replica of a disk. Whatever a node has of a MISSING one is void."""
+    clone = drbd_clone_id(disk.name)
+    own = [each for each in live.locations if each.resource == clone]
+    return {
+        each.node: reason
+        for reason in (TOO_SMALL, MISSING)
+        for each in own
+        if each.id == _ban_id(clone, each.node, reason)
+    }
+
+
+def write(root: Element, disk: PoolDisk, node: str, reason: str) -> None:
+    """Ban a replica, in a configuration that has its clone."""
+    clone = drbd_clone_id(disk.name)
+    ban = {"id": _ban_id(clone, node, reason), "rsc": clone, "node": node, "score": "-INFINITY"}
+    section = editor.find_or_add_section(root, "constraints")
+    editor.replace_or_append(root, section, root.makeelement("rsc_location", ban))
+
+
+def remove(root: Element, disk: PoolDisk, node: str) -> None:
+    """Let a node run its replica."""
+    for reason in WORDS:
+        ban = editor.find_element(root, _ban_id(drbd_clone_id(disk.name), node, reason))
+        if ban is not None:
+            editor.remove(ban)
+
+
+def list_due(live: Cib, disks: Collection[PoolDisk]) -> Iterator[tuple[str, str, PoolDisk]]:
+    """Yield each node that waits for a repair, with what it has or lacks, and the disk."""
+    for disk in disks:
+        if disk.is_left_over:
+            yield disk.nodes[0], "still has the deleted", disk
+        yield from ((node, WORDS[reason], disk) for node, reason in read(live, disk).items())
+
+
+def with_problems(sample: PoolSample, live: Cib, disks: Collection[PoolDisk]) -> PoolSample:
+    """Return the sample of a pool with the repairs that are due in it now."""
+    names: dict[tuple[str, str], list[str]] = {}
+    for node, words, disk in list_due(live, [disk for disk in disks if disk.pool == sample.name]):
+        names.setdefault((node, words), []).append(disk.name)
+    problems = (
+        PoolProblem(
+            level=REDUCED,
+            said=f"{node} {words} {name_first(each)}",
+            remedy=f"{node} catches up by itself when it is back; "
+            + advise(f"kvmha pool repair {node}", "shows what delays that", condition="if not,"),
+        )
+        for (node, words), each in sorted(names.items())
+    )
+    return sample.replace(problems=(*sample.problems, *problems))

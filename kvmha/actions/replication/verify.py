@@ -1,0 +1,196 @@
+"""Have DRBD compare the replicas of a resource while it is in use."""
+
+from __future__ import annotations
+
+import math
+
+from kvmha.actions.replication import replica_checks, resync, storage_report
+from kvmha.actions.replication.storage_report import StorageCheck
+from kvmha.host import CommandError
+from kvmha.policy import resync_progress
+from kvmha.policy.formats import format_duration
+from kvmha.policy.replica import CONNECTED, PRIMARY
+from kvmha.policy.resync_progress import ResyncSample
+from kvmha.policy.split_brain import format_kib
+from kvmha.record import Record
+from kvmha.resources.drbd.local_replica import LocalReplica, local_replicas, not_up_error
+from kvmha.tools import drbd
+from kvmha.tools.drbd import commands
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from kvmha.actions.replication.resync import OnProgress
+    from kvmha.host import Host
+    from kvmha.policy.replica import Replica
+
+ESTABLISHED = "Established"
+"""DRBD's state of an idle replication."""
+
+QUERY_TIMEOUT_S = 60.0
+"""Seconds for DRBD's state: the comparison keeps the node busy."""
+
+START_TIMEOUT_S = 20.0
+"""Seconds for DRBD to start."""
+
+
+class Comparison(Record):
+    """The result of one comparison."""
+
+    resource: str
+    size_kib: float
+    differs_kib: int | None
+    """None if it was not compared completely."""
+    seconds: float
+    trouble: str = ""
+
+
+def list_own_resources(host: Host) -> list[str]:
+    """Return the resources that this node compares, so that all nodes together compare each one once.
+
+    That is the promoted node, or where none is promoted the first by name of those with a disk.
+    """
+
+    def is_first(replica: Replica) -> bool:
+        local = LocalReplica(host, replica.resource)
+        return not replica.is_client and all(local.node < peer or peer in local.clients for peer in local.peers)
+
+    replicas = local_replicas(host)
+    return [each.resource for each in replicas if each.is_promoted or (not _has_primary(each) and is_first(each))]
+
+
+def _has_primary(replica: Replica) -> bool:
+    return replica.is_promoted or any(peer.role == PRIMARY for peer in replica.peers)
+
+
+def find_obstacle(replica: Replica) -> str | None:
+    """Return why the replicas of a resource cannot be compared now."""
+    for peer in replica.peers:
+        if peer.connection != CONNECTED:
+            return f"{peer.name} is not connected ({peer.connection})"
+        for volume in peer.volumes:
+            if volume.replication != ESTABLISHED:
+                return f"volume {volume.number} is busy ({volume.replication})"
+    return None if replica.peers else "it has no peer"
+
+
+def plan_comparison(host: Host, resource: str) -> Comparison:
+    """Return a comparison that has not begun, with what would prevent it. Raises UserError."""
+    return _unstarted_comparison(_query_replica(host, resource))
+
+
+def _query_replica(host: Host, resource: str) -> Replica:
+    replica = drbd.replica(host, resource, statistics=True, timeout=QUERY_TIMEOUT_S)
+    if replica is None:
+        raise not_up_error(host, resource)
+    return replica
+
+
+def _unstarted_comparison(replica: Replica) -> Comparison:
+    size_kib, trouble = resync.size_kib(replica) or 0.0, find_obstacle(replica) or ""
+    return Comparison(resource=replica.resource, size_kib=size_kib, differs_kib=None, seconds=0.0, trouble=trouble)
+
+
+def compare(host: Host, resource: str, on_progress: OnProgress) -> Comparison:
+    """Compare one resource, and wait for the result. Raises UserError if it is not up."""
+    replica = _query_replica(host, resource)
+    started_at, comparison = host.now(), _unstarted_comparison(replica)
+    trouble = comparison.trouble or _start_verify(host, replica)
+    comparison = comparison.replace(trouble=trouble) if trouble else _wait_for_result(host, comparison, on_progress)
+    return comparison.replace(seconds=host.now() - started_at)
+
+
+def _wait_for_result(host: Host, comparison: Comparison, on_progress: OnProgress) -> Comparison:
+    samples: tuple[ResyncSample, ...] = ()
+    for _ in host.poll(math.inf, resync.POLL_S):
+        replica = drbd.replica(host, comparison.resource, statistics=True, timeout=QUERY_TIMEOUT_S)
+        if replica is None:
+            break
+        if trouble := _find_interruption(replica):
+            return comparison.replace(trouble=trouble)
+        if not is_running(replica):
+            return comparison.replace(differs_kib=out_of_sync_kib(replica))
+        sample = ResyncSample(at=host.now(), remaining_kib=resync.remaining_kib(host, replica))
+        samples = resync_progress.keep_recent(samples, sample)
+        progress = resync_progress.measure_resync(samples, total_kib=comparison.size_kib)
+        on_progress(comparison.resource, "comparing", progress)
+    return comparison.replace(trouble="it went down")
+
+
+def _start_verify(host: Host, replica: Replica) -> str:
+    holders = [f"{replica.resource}:{peer.name}" for peer in replica.peers if not peer.is_client]
+    try:
+        for name in holders if 0 < len(holders) < len(replica.peers) else [replica.resource]:
+            host.run(*commands.verify_argv(name), timeout=START_TIMEOUT_S)
+    except CommandError as error:
+        return str(error)
+    return ""
+
+
+def _find_interruption(replica: Replica) -> str:
+    away = [peer for peer in replica.peers if peer.connection != CONNECTED]
+    if away:
+        return f"{away[0].name} was disconnected ({away[0].connection})"
+    return ""
+
+
+def is_running(replica: Replica) -> bool:
+    """Tell whether a comparison is running."""
+    return any(volume.replication.startswith("Verify") for peer in replica.peers for volume in peer.volumes)
+
+
+def out_of_sync_kib(replica: Replica) -> int:
+    """Return how much differs, in KiB."""
+    return sum(volume.out_of_sync_kib or 0 for peer in replica.peers for volume in peer.volumes)
+
+
+def describe_repair(host: Host, name: str) -> str:
+    """Return how the differences are copied. At a new connection DRBD 9 forgets them, and copies nothing."""
+    local = LocalReplica(host, name)
+    if not _has_primary(local.replica):
+        return (
+            "promoted nowhere, so DRBD does not know which replica is the right one (start its guest, and verify again)"
+        )
+    if not commands.is_version_9(local.replica):
+        steps = f"on the other node: drbdadm disconnect {name}, then drbdadm connect {name}"
+        return f"the next connection copies the differences from the promoted replica ({steps})"
+    differing = [peer.name for peer in local.replica.peers if any(each.out_of_sync_kib for each in peer.volumes)]
+    targets = differing if local.replica.is_promoted else [local.node]
+    steps = "; ".join(f"drbdadm invalidate-remote --reset-bitmap=no {name}:{target}" for target in targets)
+    return f"to copy the differences, run on the promoted node: {steps}"
+
+
+def check_disks(
+    host: Host, resources: Sequence[str], *, reads_checksums: bool, measures: bool
+) -> tuple[list[StorageCheck], bool]:
+    """Return the checksums and the speeds of the disks on all nodes, and whether any checksums differ."""
+    checks: list[StorageCheck] = []
+    any_differs = False
+    for resource in resources:
+        if reads_checksums:
+            checksums, differs = replica_checks.gather_checksums(LocalReplica(host, resource))
+            checks, any_differs = checks + checksums, any_differs or differs
+        if measures:
+            checks += replica_checks.measure_disks(LocalReplica(host, resource))
+    return checks, any_differs
+
+
+def write_report(
+    host: Host, path: str, comparisons: Sequence[Comparison], checks: Sequence[StorageCheck], *, has_passed: bool
+) -> None:
+    """Write the comparisons and the checks of the disks as a page of HTML. Raises UserError."""
+    lines = [*map(_as_check, comparisons), *checks]
+    storage_report.write_report(host, path, "Replicas of DRBD", lines, has_passed=has_passed)
+
+
+def _as_check(result: Comparison) -> StorageCheck:
+    resource, size, differs, took, trouble = format_cells(result)
+    text = f"not compared: {trouble}" if trouble else f"{differs} of {size} differ; compared in {took}"
+    return StorageCheck(subject=resource, check="verification by DRBD", result=text)
+
+
+def format_cells(result: Comparison) -> tuple[str, ...]:
+    """Return the resource, its size, what differs, the time taken, and the trouble."""
+    differs = "-" if result.differs_kib is None else format_kib(result.differs_kib)
+    return result.resource, format_kib(result.size_kib), differs, format_duration(result.seconds), result.trouble

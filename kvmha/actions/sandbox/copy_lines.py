@@ -1,0 +1,32 @@
+"""What people are told of a copy: whether it has started, and how it is reached."""
+
+from __future__ import annotations
+
+from kvmha.policy.backup_records import ANSWERS
+from kvmha.tools.domain import parse_tree
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.actions.sandbox.copy_group import GuestCopy
+    from kvmha.policy.backup_records import ProofRecord
+
+
+def format_proof(guest: str, proof: ProofRecord, source: str = "") -> str:
+    """Return the line about a start from a backup, or from another source."""
+    source = source or f"backup {proof.id}"
+    if proof.has_failed:
+        return f"{guest}: did not start from {source}: {proof.said}"
+    if not proof.has_passed:
+        return f"{guest}: not known whether it started from {source}: {proof.said}"
+    note = f" ({proof.said})" if proof.said else ""
+    if proof.state == ANSWERS:
+        who = f"its service {proof.service}" if proof.service else "its guest agent"
+        return f"{guest}: started from {source}, {who} answered after {proof.seconds:.0f} s{note}"
+    return f"{guest}: booted from {source}: it reads and writes its disks after {proof.seconds:.0f} s{note}"
+
+
+def format_consoles(copy: GuestCopy) -> str:
+    """Return the line on how a copy is reached."""
+    command = f"kvmha guest console {copy.identity.name}"
+    has_screen = parse_tree(copy.xml).find("devices/graphics") is not None
+    return f"{copy.guest}: console on this node: {command}{f'; its screen: {command} --vnc' if has_screen else ''}"

@@ -1,0 +1,178 @@
+"""What the rules of ``kvmha cluster check`` mean for the status.
+
+Invariant: every error of the check keeps the status from being well, so a new rule needs no line here. A guest is
+"not protected", and loses its predicted time, only by a finding with which it would not come back.
+An error that rests on an assumption is reduced, and leaves the time.
+"""
+
+from __future__ import annotations
+
+from kvmha.cluster import check
+from kvmha.cluster.check.rule import ERROR, run_rules
+from kvmha.policy.formats import format_duration
+from kvmha.policy.protection import BAD, NOT_PROTECTED, REDUCED, WELL, ProtectionPoint
+from kvmha.record import Record
+from kvmha.remedy import Advice, advise, join, remedies_of
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from kvmha.cluster.check.rule import Finding
+    from kvmha.cluster.facts import Facts
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.protection import GuestProtection, ProtectionStatus
+
+POINT = "check"
+
+CHECK = "kvmha cluster check --live"
+
+WARNINGS = frozenset((
+    "start-timeout", "monitor-timeout", "monitor-slow", "on-fail-idle", "cold-start", "cpu-lacking", "cpu-of-host",
+    "endless-locks", "tie-missing",
+))  # fmt: skip
+"""The warnings and notes that count too, as reduced: with each of them a guest may stay down, or has to
+be restarted for a maintenance."""
+
+STAYS_DOWN = frozenset((
+    # The other nodes lose their quorum.
+    "quorum-provider", "two-node-missing", "device-sync-timeout", "device-inside", "device-votes", "sbd-diskless-pair",
+    "sbd-device-sync",
+    # The fencing fails, or hits another node.
+    "fencing-level-stranger", "fencing-timeout", "fencing-outlet", "fencing-same-device", "fencing-on-node",
+    "fencing-option-unit", "sbd-stonith-timeout", "sbd-watchdog-turn", "sbd-watchdog-reserve", "sbd-watchdog-unset",
+    "sbd-no-watchdog", "sbd-node-name",
+    # Nothing starts the guest.
+    "monitor-missing", "on-fail-idle", "ticket-unknown",
+    # The start fails.
+    "same-guest", "same-uuid", "same-disk", "endless-locks", "local-disk", "secret-differs", "cpu-lacking",
+    "start-timeout", "lock-timeout", "storage-untied", "drbd-handlers", "drbd-no-clone", "drbd-promoted-max",
+    "drbd-promote-time", "drbd-untied",
+))  # fmt: skip
+"""The rules with which a guest would not come back, but for those that the prediction counts itself, node by node:
+missing fence devices, files and capacity."""
+
+SAID_BY = {
+    "fencing-off": "fencing", "fencing-none": "fencing", "fencing-disabled": "fencing", "fencing-self": "fencing",
+    "stop-all": "management",
+}  # fmt: skip
+"""Rules whose finding has no line of its own while that point is bad."""
+
+MOST_LINES, MOST_SUBJECTS, MOST_STEPS = 5, 3, 3
+
+RULES = {rule.id: rule for rule in check.RULES if rule.severity == ERROR or rule.id in WARNINGS}
+
+
+class Reports(Record):
+    """Which of the facts of a running cluster its nodes have reported."""
+
+    ages_s: Mapping[str, float | None]
+    """By node that is online, the age of its report; None if it has none."""
+    read_now: Callable[[], Facts]
+    """Returns the facts without the reports."""
+
+
+def with_findings(
+    status: ProtectionStatus, snapshot: ClusterSnapshot, facts: Facts, reports: Reports | None
+) -> ProtectionStatus:
+    """Return a status with what the check finds; a saved cluster has no ``reports``."""
+    findings = sorted(run_rules(facts, tuple(RULES.values()))[0], key=lambda finding: not _is_bad(finding))
+    bad = {point.name for point in status.points if point.level == BAD}
+    ages = _find_ages(findings, reports) if findings and reports is not None else [""] * len(findings)
+    points = [
+        _make_point(each, age, snapshot) for each, age in zip(findings, ages) if SAID_BY.get(each.rule) not in bad
+    ]
+    if len(points) > MOST_LINES:
+        more = f"{len(points) - MOST_LINES + 1} more"
+        points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy=advise(CHECK), guests=())]
+    if not findings:
+        points = [_make_well_point(facts, reports)]
+    reasons: dict[str, str] = {}
+    for finding in (each for each in findings if each.rule in STAYS_DOWN and not each.is_assumed):
+        for name in _find_concerned(finding, snapshot):
+            reasons.setdefault(name, f"{NOT_PROTECTED}: the rule {finding.rule} of kvmha cluster check fails")
+    return status.replace(
+        points=(*status.points, *points),
+        guests=tuple(_without_time(guest, reasons.get(guest.name, "")) for guest in status.guests),
+        failed_rules=tuple(dict.fromkeys(finding.rule for finding in findings)),
+    )
+
+
+def _is_bad(finding: Finding) -> bool:
+    return finding.severity == ERROR and not finding.is_assumed
+
+
+def _make_well_point(facts: Facts, reports: Reports | None) -> ProtectionPoint:
+    point = ProtectionPoint(name=POINT, level=WELL, said="kvmha cluster check finds no error")
+    if reports is None:
+        unchecked = "the nodes and corosync.conf" if facts.ring is None else "the nodes"
+        message = f"{point.said}; its rules about {unchecked} are not checked"
+        return point.replace(said=message, summary=f"no error; {unchecked} are not checked")
+    nodes = ", ".join(node for node, age_s in reports.ages_s.items() if age_s is None)
+    return point.replace(said=f"no error so far; no report from {nodes} yet") if nodes else point
+
+
+def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:
+    """Return for each finding the oldest report that it may rest on; nothing if it is found without reports too."""
+    rules = tuple(RULES[rule] for rule in dict.fromkeys(finding.rule for finding in findings))
+    certain = {(each.rule, each.subjects, each.message) for each in run_rules(reports.read_now(), rules)[0]}
+    ages = []
+    for finding in findings:
+        words = {*finding.subjects, *(word.strip(":,;()") for word in finding.message.split())}
+        nodes = words & reports.ages_s.keys() or reports.ages_s.keys()
+        known = [(age_s, node) for node, age_s in reports.ages_s.items() if node in nodes and age_s is not None]
+        if (finding.rule, finding.subjects, finding.message) in certain:
+            ages.append("")
+        elif known:
+            age_s, node = max(known)
+            ages.append(f" (reported by {node} {format_duration(age_s if age_s < 60 else age_s // 60 * 60)} ago)")
+        else:
+            # A node of an earlier version reports only its files, and renews that time twice a day.
+            ages.append(" (by the node's last report)")
+    return ages
+
+
+def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> ProtectionPoint:
+    subjects = ", ".join(finding.subjects[:MOST_SUBJECTS])
+    if len(finding.subjects) > MOST_SUBJECTS:
+        subjects += f" and {len(finding.subjects) - MOST_SUBJECTS} more"
+    steps = [Advice(" ".join(step.split()), remedies_of(step)) for step in finding.commands or finding.by_hand]
+    remedy = join("; ", steps) or "in cluster.yaml, " + finding.yaml
+    if len(steps) > MOST_STEPS:
+        remedy = advise(CHECK, f"lists {len(steps)} steps")
+    elif age and not any("--publish" in each.words for each in remedies_of(remedy)):
+        remedy += "; nodes report each hour, and " + advise(CHECK, "asks them now")
+    level, doubt = BAD if _is_bad(finding) else REDUCED, ", in the worst case" * finding.is_assumed
+    message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
+    guests = tuple(guest.name for guest in snapshot.guests if guest.name in finding.subjects)
+    return ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy, guests=guests)
+
+
+def _find_concerned(finding: Finding, snapshot: ClusterSnapshot) -> set[str]:
+    """Return the guests that a finding is about, or that depend on what it is about; all if that cannot be told."""
+    concerned: set[str] = set()
+    guests = snapshot.guests
+    for subject in finding.subjects:
+        if any(guest.name == subject for guest in guests):
+            concerned.add(subject)
+            continue
+        fenced = {node.name for node in snapshot.nodes if any(device.name == subject for device in node.fencing)}
+        if fenced:
+            concerned.update(guest.name for guest in guests if fenced.intersection(guest.nodes))
+        elif disks := _find_disks(subject, snapshot):
+            concerned.update(guest.name for guest in guests if disks.intersection(guest.disks))
+        else:
+            concerned.update(guest.name for guest in guests if finding.area != "drbd" or guest.disks)
+    return concerned
+
+
+def _find_disks(subject: str, snapshot: ClusterSnapshot) -> set[str]:
+    """Return the DRBD resources that a subject means: by DRBD's name, or that of a replica or its clone."""
+    names = {each.name for each in snapshot.resources if subject in (each.name, each.parent)}
+    return {each.disk for each in snapshot.replicas if each.resource in names or subject == f"DRBD {each.disk}"}
+
+
+def _without_time(guest: GuestProtection, reason: str) -> GuestProtection:
+    if not reason or guest.usual_s is None:
+        return guest
+    return guest.replace(usual_s=None, is_within=None if guest.limit_s is None else False, said=reason, wait="")

@@ -1,0 +1,63 @@
+"""The commands that have claimed guests, and what interrupted ones have left. Neither hinders a failover."""
+
+from __future__ import annotations
+
+from kvmha.actions.command_frame import claims, unfinished
+from kvmha.host import CommandError
+from kvmha.nodes.access import NodeAccess
+from kvmha.policy import stopped_resources, unfinished_work
+from kvmha.policy.claims import describe
+from kvmha.policy.protection import BAD, WELL, ProtectionPoint
+from kvmha.remedy import join, with_condition
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from kvmha.host import Host
+    from kvmha.policy.claims import Claim
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.protection import ProtectionStatus
+    from kvmha.tools.pacemaker.cib import Document
+
+NEEDED = ("drbd here", "libvirt", "files")
+"""The points whose faults may fail the work on a guest once more."""
+
+
+def query_claims(host: Host) -> Sequence[Claim] | None:
+    """Return the claims of all nodes; None if they are not known."""
+    try:
+        return claims.query(NodeAccess(host))
+    except CommandError:
+        return None
+
+
+def find_condition(snapshot: ClusterSnapshot, status: ProtectionStatus) -> str:
+    """Return what unfinished work has to wait for. A node that is fenced or drained holds up none."""
+    if stopped_resources.is_start_delayed(snapshot):
+        return stopped_resources.AFTER_DELAY
+    has_fault = any(point.level != WELL for point in status.points if point.name in NEEDED)
+    if has_fault and all(node.is_usable for node in snapshot.members):
+        return "if the nodes' links, storage and libvirt work:"
+    if any(point.name == "disks" and point.level == BAD for point in status.points):
+        return "if the guest's disks have a current replica:"
+    return ""
+
+
+def gather_points(host: Host, live: Document, held: Sequence[Claim], condition: str) -> tuple[ProtectionPoint, ...]:
+    """Return the points ``commands`` and ``unfinished``, if there is anything to say."""
+    lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
+    left = unfinished.list_left((*unfinished.find(live), *unfinished.read_notes(host)), held)
+    if condition:
+        left = tuple(work.replace(remedy=with_condition(condition, work.remedy)) for work in left)
+    claimed = tuple(guest for claim in held for guest in claim.guests)
+    points = (
+        ProtectionPoint(name="commands", level=WELL, said="; ".join(lines), guests=claimed),
+        ProtectionPoint(
+            name="unfinished",
+            level=WELL,
+            said=join("; ", map(unfinished_work.describe, left)),
+            guests=tuple(work.guest for work in left),
+        ),
+    )
+    return tuple(point for point in points if point.said)

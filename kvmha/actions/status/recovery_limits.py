@@ -1,0 +1,102 @@
+"""Each guest's recovery time against its limit, and an alert when a change of the cluster breaks a limit."""
+
+from __future__ import annotations
+
+import datetime
+import json
+
+from kvmha import alert
+from kvmha.alert import Alert
+from kvmha.cluster.downtime import outage_history
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.policy import recovery_objectives
+from kvmha.policy.formats import format_seconds
+from kvmha.policy.recovery_objectives import LastVerdict
+from kvmha.stored_json import from_plain
+from kvmha.tools.pacemaker import cib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.protection import ProtectionStatus
+    from kvmha.policy.recovery_objectives import MeasuredRecovery, RecoveryObjective
+
+ALERT_TIMEOUT_S = 30.0
+
+PREDICTIONS_FILE = "/var/lib/kvmha/rto.json"
+"""The predictions at the last alerts."""
+
+STORED_FIELDS = ("foretold_s", "verdict", "at")
+"""The fields of LastVerdict in the order of each guest's list in that file."""
+
+
+def compare_with_limits(
+    host: Host, snapshot: ClusterSnapshot, status: ProtectionStatus, measured: tuple[MeasuredRecovery, ...]
+) -> tuple[RecoveryObjective, ...]:
+    """Return each guest's times and verdict, with how long its own boot took and how the boot can be shortened."""
+    boots = outage_history.read_boot_times(host)
+    needs = {resource.name: resource.needs for resource in snapshot.guests}
+    return tuple(
+        entry.replace(
+            boot_s=boots.get(entry.guest),
+            boot_savings=recovery_objectives.find_boot_savings(needs.get(entry.guest), boots.get(entry.guest)),
+        )
+        for entry in recovery_objectives.compare_recoveries(status.guests, measured, now=host.wall_clock())
+    )
+
+
+def find_alerts(host: Host, entries: tuple[RecoveryObjective, ...]) -> list[Alert]:
+    """Return an alert for each limit that is broken since the last alerts; without saved predictions, for all."""
+    last_change = _describe_last_change(host)
+    newly_broken = recovery_objectives.find_newly_broken(entries, _read_predictions(host))
+    return [_limit_alert(entry, before, last_change) for entry, before in newly_broken]
+
+
+def send_alerts(host: Host, entries: tuple[RecoveryObjective, ...]) -> None:
+    """Send the alerts of ``find_alerts``, and save the predictions so that no alert is sent twice."""
+    for limit_alert in find_alerts(host, entries):
+        alert.send(host, limit_alert, seconds=ALERT_TIMEOUT_S)
+    now = host.wall_clock()
+    predictions = {entry.guest: [entry.foretold_s, entry.verdict, now] for entry in entries}
+    host.write(PREDICTIONS_FILE, json.dumps(predictions), mode=0o600)
+
+
+def _read_predictions(host: Host) -> dict[str, LastVerdict]:
+    try:
+        saved = json.loads(host.read(PREDICTIONS_FILE))
+        return {guest: from_plain(LastVerdict, dict(zip(STORED_FIELDS, values))) for guest, values in saved.items()}
+    except (OSError, ValueError, TypeError, AttributeError):
+        return {}
+
+
+def _describe_last_change(host: Host) -> str:
+    """Return who wrote the cluster's configuration last, as Pacemaker notes it; empty if that is not known."""
+    try:
+        root = cib.query_document(host).root
+    except (CommandError, UserError):
+        return ""
+    by = " with ".join(filter(None, (root.get("update-user"), root.get("update-client"))))
+    on, written_at = root.get("update-origin"), root.get("cib-last-written")
+    parts = [part for part in (by and f"by {by}", on and f"on {on}", written_at and f"at {written_at}") if part]
+    return f"the configuration was last changed {' '.join(parts)}" if parts else ""
+
+
+def _limit_alert(entry: RecoveryObjective, before: LastVerdict | None, last_change: str) -> Alert:
+    parts = (
+        f"{entry.guest}: recovery would take longer than its limit of {entry.limit_s:g} s: {entry.said}",
+        _describe_prediction(before),
+        last_change,
+    )
+    return Alert(
+        kind="recovery-limit", subject=entry.guest, facts={"limit_s": f"{entry.limit_s:g}"},
+        sentence="; ".join(filter(None, parts)),
+    )  # fmt: skip
+
+
+def _describe_prediction(before: LastVerdict | None) -> str:
+    if before is None or before.foretold_s is None:
+        return ""
+    at = datetime.datetime.fromtimestamp(before.at, datetime.timezone.utc)
+    return f"the prediction was {format_seconds(before.foretold_s)} with the configuration of {at:%Y-%m-%d %H:%M} UTC"

@@ -1,0 +1,86 @@
+"""The second site in the status, from this site's records: the other is not asked, so its loss holds nothing up."""
+
+from __future__ import annotations
+
+from kvmha.cluster.description import site_yaml
+from kvmha.cluster.state import cluster_source, site_state
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.policy import site_status
+from kvmha.policy.protection import UNKNOWN, ProtectionPoint
+from kvmha.tools.pacemaker import absences, cib, crm_mon
+from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
+from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from kvmha.host import Host
+    from kvmha.policy.protection import ProtectionStatus
+    from kvmha.policy.site import SiteSettings
+    from kvmha.policy.site_status import SiteStatus
+    from kvmha.policy.site_switch import Watch
+
+NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {site_yaml.PATH})"
+
+
+def gather_site(host: Host) -> SiteStatus:
+    """Return the status of this site, be it a single machine, a standby or the guests' home. Raises UserError."""
+    if host.exists(site_yaml.PATH):
+        return read_machine(host)
+    try:
+        document = cib.query_document(host, timeout=cluster_source.QUERY_TIMEOUT_S)
+        described, problems = cluster_source.read_applied_description(document.records)
+        described = described or cluster_source.read_node_description(host, document.root)[0]
+        if described is None or described.site is None:
+            raise UserError(problems[0] if described is None and problems else NOT_SET_UP)
+        seen = crm_mon.query(host, timeout=cluster_source.QUERY_TIMEOUT_S) if described.site.standby else None
+    except CommandError as error:
+        raise no_answer_error(error, f"run it on a node; a single machine needs {site_yaml.PATH}") from None
+    running = (resource.name for resource in (seen.resources if seen else ()) if resource.nodes)
+    return _judge_cluster(described.site, document.records, running, host.wall_clock(), site_state.read_watch(host))
+
+
+def read_machine(host: Host) -> SiteStatus:
+    """Return the status of a single machine that stands by. Raises UserError."""
+    settings, state = site_yaml.read(host).site, site_state.read_machine_state(host)
+    return site_status.judge_standby(settings, state, now=host.wall_clock())
+
+
+def with_site(
+    status: ProtectionStatus, settings: SiteSettings, live: cib.Cib, *, now: float, watch: Watch | None
+) -> ProtectionStatus:
+    """Return the status of a cluster with its site, and with the guests that are away shown so."""
+    try:
+        site = _judge_cluster(settings, live, (guest.name for guest in status.guests if guest.nodes), now, watch)
+    except UserError as error:
+        point = ProtectionPoint(name=site_status.POINT, level=UNKNOWN, said=str(error))
+        return status.replace(points=(*status.points, point))
+    guests = tuple(
+        guest.replace(state="away", run_state="away", said=f"away at {site.standby}")
+        if guest.name in site.away
+        else guest
+        for guest in status.guests
+    )
+    return status.replace(points=(*status.points, site_status.make_point(site)), guests=guests, site=site)
+
+
+def _judge_cluster(
+    settings: SiteSettings, live: cib.Cib, running: Iterable[str], now: float, watch: Watch | None
+) -> SiteStatus:
+    if settings.standby:
+        notes = {resource.id: resource.meta.get(kept_stopped.LEAVING, "") for resource in live.primitives()}
+        stopped = {name for name, note in notes.items() if note.startswith(kept_stopped.SITE)}
+        records, running = absences.parse_all(own_properties.read(live, absences.BLOCK)), set(running)
+        # After a loss the agent refuses these at once. The cluster records that later, and only with quorum.
+        for taken in watch.taken if watch is not None and watch.standby == settings.standby else ():
+            record = records.get(taken.uuid.lower()) or records.get(taken.guest)
+            if taken.guest in notes.keys() - running and (record is None or record.turn < taken.turn):
+                stopped.add(taken.guest)
+        return site_status.judge_home(settings, stopped, running, now=now, absences=records.values(), watch=watch)
+    try:
+        guests = {resource.id for resource in live.primitives()}
+        return site_status.judge_standby(settings, site_records.read(live), now=now, guests=guests)
+    except ValueError as error:
+        raise UserError(f"{error} (in the cluster's configuration)") from None

@@ -1,0 +1,38 @@
+"""The line split of a pair whose timer chooses the survivor: a delay that is about to be set is no fault."""
+
+from __future__ import annotations
+
+from kvmha.host import CommandError
+from kvmha.policy import survivor
+from kvmha.policy.protection import WELL
+from kvmha.policy.protection.node_points import judge_split
+from kvmha.tools.systemd import systemctl
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from kvmha.cluster.state.node_report import NodeReport
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.protection import ProtectionStatus
+
+TIMEOUT_S = 5.0
+
+
+def with_timer(
+    host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, reports: Mapping[str, NodeReport]
+) -> ProtectionStatus:
+    """Return the status with what the timer will mend, if it runs here and the coordinator has not reported it off."""
+    if all(point.level == WELL for point in status.points if point.name == "split"):
+        return status
+    try:
+        units = systemctl.query_units(host, survivor.TIMER, timeout=TIMEOUT_S)
+    except CommandError:
+        return status
+    if snapshot.dc in reports:
+        units += tuple(unit for unit in reports[snapshot.dc].facts.units or () if unit.name == survivor.TIMER)
+    if not units or not all(unit.is_active for unit in units):
+        return status
+    (point,) = judge_split(snapshot, has_timer=True)
+    return status.with_point(point)

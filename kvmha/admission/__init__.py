@@ -1,1 +1,0 @@
-"""Whether a guest or a change may enter the cluster."""

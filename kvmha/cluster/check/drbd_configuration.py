@@ -1,0 +1,423 @@
+"""Rules about DRBD's configuration: that no write is lost, and that only one node writes."""
+
+from __future__ import annotations
+
+from kvmha.cluster.check.remedies import SETUP
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.facts.records import DRBD_AGENTS
+from kvmha.cluster.facts.ties import PROMOTE
+from kvmha.policy.peer_data import is_same_node
+from kvmha.remedy import advise, advise_step
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from kvmha.cluster.check.rule import RuleResult
+    from kvmha.cluster.facts import Facts
+    from kvmha.tools.drbd.drbd_conf import DrbdResource
+
+AREA = "drbd"
+
+PING_INTERVAL_S, PING_TIMEOUT_DS, TIMEOUT_DS, CONNECT_S = 10, 5, 60, 10
+"""DRBD's defaults of ping-int, ping-timeout, timeout and connect-int (drbd.conf(5))."""
+
+FENCE, UNFENCE = "fence-peer", "unfence-peer"
+"""Handlers of DRBD that a fencing policy needs."""
+
+ALSO_UNFENCES = "after-resync-target"
+"""The handler that DRBD 8.4 calls on the replica that was behind."""
+
+SCREEN_PORTS = range(5900, 6000)
+"""libvirt gives each guest's screen the first free port from 5900 on (qemu.conf: remote_display_port_min)."""
+
+SAFE_AFTER_SPLIT = ("disconnect", "consensus", "discard-zero-changes", "call-pri-lost-after-sb")
+
+
+def _used_resources(facts: Facts) -> Iterator[tuple[DrbdResource | None, Unknown | None]]:
+    """Yield each DRBD resource that the cluster uses, with its configuration or why that is not known."""
+    wanted = sorted({resource.params.get("drbd_resource", "") for resource in facts.resources(DRBD_AGENTS)} - {""})
+    for name in wanted:
+        drbd_resource = next((candidate for candidate in facts.drbd or () if candidate.name == name), None)
+        if drbd_resource is not None:
+            yield drbd_resource, None
+        elif facts.drbd is None:
+            yield None, Unknown(subject=f"DRBD {name}", message="configuration is only on the nodes (drbdadm dump)")
+        else:
+            yield (
+                None,
+                Unknown(subject=f"DRBD {name}", message="not in the DRBD configuration of any node that was asked"),
+            )
+
+
+def fencing_policy(resource: DrbdResource) -> str:
+    """Return the fencing policy, a disk option in DRBD 8.4 and a net option in DRBD 9."""
+    return resource.option("net", "fencing") or resource.option("disk", "fencing") or "dont-care"
+
+
+def _policy_steps(resource: DrbdResource) -> tuple[str, ...]:
+    """Return the lines that set the policy, and the missing handlers that it needs."""
+    section = "net" if resource.is_version_9 else "disk"
+    line = f"{section} {{ fencing resource-and-stonith; }}   # in the resource, then drbdadm adjust"
+    return (line, *_handler_steps(resource))
+
+
+def _missing_handlers(resource: DrbdResource) -> list[str]:
+    """Return the handlers that a fencing policy needs and the resource does not have."""
+    lacking = [] if resource.option("handlers", FENCE) else [FENCE]
+    if not any(resource.option("handlers", name) for name in (UNFENCE, ALSO_UNFENCES)):
+        lacking.append(UNFENCE)
+    return lacking
+
+
+def _handler_steps(resource: DrbdResource) -> tuple[str, ...]:
+    lacking = _missing_handlers(resource)
+    if UNFENCE in lacking and not resource.is_version_9:
+        lacking.append(ALSO_UNFENCES)
+    handlers = [f'{name} "/usr/lib/kvmha/drbd-{FENCE if name == FENCE else UNFENCE}";' for name in lacking]
+    return (f"handlers {{ {' '.join(handlers)} }}   # in the resource, then drbdadm adjust",) if handlers else ()
+
+
+def net_number(resource: DrbdResource, name: str, default: int) -> int:
+    """Return a number among the options of the connection."""
+    text = resource.option("net", name) or ""
+    return int(text) if text.isdigit() else default
+
+
+def allows_two_primaries(resource: DrbdResource) -> bool:
+    """Tell whether the configuration lets both replicas be Primary."""
+    return resource.option("net", "allow-two-primaries") == "yes"
+
+
+def _count_promoted(facts: Facts, resource: DrbdResource) -> int:
+    """Return how many replicas Pacemaker promotes; none in a plain clone, as kvmha makes it."""
+    for each in facts.resources(DRBD_AGENTS):
+        if each.params.get("drbd_resource") == resource.name and facts.ties.find_outermost(each.id).is_promotable:
+            return facts.ties.count_instances((each.id, PROMOTE))
+    return 0
+
+
+def _is_customary(facts: Facts, resource: DrbdResource, policy: str) -> bool:
+    """Tell whether a policy is one that DRBD's user's guide shows for such a promotable clone."""
+    if policy == "resource-only":
+        return _count_promoted(facts, resource) == 1
+    return policy == "discard-secondary" and _count_promoted(facts, resource) > 0
+
+
+def _check_drbd_split_writes(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource is None:
+            continue
+        problem = Problem(subject=f"DRBD {resource.name}", message="a split can lose the last writes of one side")
+        if _is_customary(facts, resource, fencing_policy(resource)):
+            yield problem.replace(chain="fencing resource-only", by_hand=_policy_steps(resource))
+        if _is_customary(facts, resource, resource.option("net", "after-sb-1pri") or ""):
+            step = "net { after-sb-1pri disconnect; }   # in the resource, then drbdadm adjust"
+            yield problem.replace(chain="after-sb-1pri discard-secondary", by_hand=(step,))
+
+
+def _check_drbd_fencing(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource is None:
+            continue
+        policy = fencing_policy(resource)
+        has_quorum = (resource.option("options", "quorum") or "off") != "off"
+        if policy == "dont-care" and not has_quorum:
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="no fencing policy: after a split both sides go on writing, and their data diverge",
+                chain="fencing dont-care (the default); no quorum",
+                yaml="replication: {fencing: resource-and-stonith}",
+                by_hand=_policy_steps(resource),
+            )
+        elif policy == "resource-only" and not _is_customary(facts, resource, policy):
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="writes go on while the peer is being outdated, which cannot work when all links are down",
+                chain="fencing resource-only; expected resource-and-stonith",
+                yaml="replication: {fencing: resource-and-stonith}",
+                by_hand=_policy_steps(resource),
+            )
+
+
+def _check_drbd_handlers(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource is None:
+            continue
+        policy = fencing_policy(resource)
+        lacking = _missing_handlers(resource)
+        if policy != "dont-care" and lacking:
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="no fence-peer handler: I/O stays suspended when the peer is lost"
+                if FENCE in lacking
+                else "no unfence-peer handler: an outdated replica stays outdated, and the next failover has no target",
+                chain=f"fencing {policy}; no handler {' and '.join(lacking)}",
+                yaml="the templates name the handlers; " + SETUP,
+                by_hand=_handler_steps(resource),
+            )
+
+
+def _check_drbd_client_fencing(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource is None:
+            continue
+        for client in resource.clients:
+            policies = {
+                connection.fencing or fencing_policy(resource)
+                for connection in resource.connections
+                if client in connection.hosts
+            }
+            if "resource-and-stonith" in policies:
+                yield Problem(
+                    subject=f"DRBD {resource.name}",
+                    message=f"if the diskless node {client} is lost, all writes stop until {client} is fenced",
+                    chain=f"fencing resource-and-stonith towards {client}, disk none; expected dont-care",
+                    yaml="the templates set dont-care; " + SETUP,
+                    by_hand=(_connection_steps(resource),),
+                )
+
+
+def _connection_steps(resource: DrbdResource) -> str:
+    """Return the connections of a resource, with no fencing towards hosts without a disk."""
+    copies = [host for host in resource.hosts if host not in resource.clients]
+    pairs = [(host, client) for client in resource.clients for host in copies]
+    lines = [f"connection {{ host {one}; host {other}; net {{ fencing dont-care; }} }}" for one, other in pairs]
+    mesh = f"connection-mesh {{ hosts {' '.join(copies)}; }}"
+    return f"{' '.join((mesh, *lines))}   # in place of the resource's connections, then drbdadm adjust"
+
+
+def _check_drbd_two_primaries(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        elif resource and allows_two_primaries(resource) and _count_promoted(facts, resource) < 2:
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="both sides may write at any time, which destroys an ordinary file system",
+                chain="allow-two-primaries yes, permanently; a migration needs the option only for seconds, and sets "
+                "it then",
+                yaml="drbd: options: leave allow-two-primaries out",
+                by_hand=("net { allow-two-primaries no; }   # in the resource, then drbdadm adjust",),
+            )
+
+
+def _check_drbd_after_split(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        for name in ("after-sb-0pri", "after-sb-1pri", "after-sb-2pri"):
+            policy = (resource.option("net", name) if resource else None) or "disconnect"
+            if resource and policy.split()[0] not in SAFE_AFTER_SPLIT and not _is_customary(facts, resource, policy):
+                yield Problem(
+                    subject=f"DRBD {resource.name}",
+                    message="after a split brain DRBD discards the writes of one side without asking",
+                    chain=f"{name} {policy}; expected disconnect",
+                    yaml=f"drbd: options: leave {name} out",
+                    by_hand=(f"net {{ {name} disconnect; }}   # in the resource, then drbdadm adjust",),
+                )
+
+
+def _check_drbd_ping(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource is None:
+            continue
+        interval = net_number(resource, "ping-int", PING_INTERVAL_S)
+        connect = net_number(resource, "connect-int", CONNECT_S)
+        limit = net_number(resource, "timeout", TIMEOUT_DS)
+        if limit > interval * 10 or limit > connect * 10:
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="timeout too long: drbdadm refuses the configuration, or DRBD drops the connection between two "
+                "pings",
+                chain=f"timeout {limit / 10:g} s; ping-int {interval} s, connect-int {connect} s",
+                yaml="replication: {timeout: 60, ping_interval: 10}",
+                by_hand=("net { timeout 60; ping-int 10; }   # in the resource, then drbdadm adjust",),
+            )
+
+
+def _check_drbd_ping_short(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        answer = net_number(resource, "ping-timeout", PING_TIMEOUT_DS) if resource else PING_TIMEOUT_DS
+        if resource and answer < 3:
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="ping-timeout too short: after a short pause of the network the peer counts as lost, and is "
+                "fenced",
+                chain=f"ping-timeout {answer / 10:g} s; at least 0.3 s",
+                yaml="replication: {ping_timeout: 5}",
+                by_hand=("net { ping-timeout 5; }   # in the resource, then drbdadm adjust",),
+            )
+
+
+def _check_drbd_protocol(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        protocol = (resource.option("net", "protocol") if resource else None) or "C"
+        if resource and protocol.upper() != "C":
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="a failover loses writes that the guest was told are on disk",
+                chain=f"protocol {protocol}; expected C",
+                yaml="replication: {protocol: C}",
+                by_hand=("net { protocol C; }   # in the resource, then drbdadm adjust",),
+            )
+
+
+def _check_drbd_io_error(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        handler = (resource.option("disk", "on-io-error") if resource else None) or ""
+        if resource and handler == "pass_on":
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="an error of the local disk reaches the guest, although the peer has the data",
+                chain="on-io-error pass_on; expected detach",
+                yaml="replication: {on_io_error: detach}",
+                by_hand=("disk { on-io-error detach; }   # in the resource, then drbdadm adjust",),
+            )
+
+
+def _check_drbd_quorum(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource and len(resource.hosts) > 2 and (resource.option("options", "quorum") or "off") == "off":
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="no quorum: a replica that is cut off may go on alone",
+                chain=f"{len(resource.hosts)} hosts, quorum off",
+                yaml="the templates set quorum majority for DRBD on three nodes; " + SETUP,
+                by_hand=("options { quorum majority; on-no-quorum suspend-io; }   # then drbdadm adjust",),
+            )
+
+
+def _check_drbd_verify(facts: Facts) -> Iterator[RuleResult]:
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource and not resource.option("net", "verify-alg"):
+            yield Problem(
+                subject=f"DRBD {resource.name}",
+                message="the replicas cannot be compared: a silent difference shows only after a failover",
+                chain="no verify-alg",
+                yaml="replication: {verify_algorithm: sha256}",
+                by_hand=("net { verify-alg sha256; }   # in the resource, then drbdadm adjust",),
+            )
+
+
+def _check_drbd_screen_port(facts: Facts) -> Iterator[RuleResult]:
+    for name, ports in facts.pool_ports.items():
+        yield from _find_screen_port(f"pool {name}", ports, "pools: ports")
+    for resource, unknown in _used_resources(facts):
+        if unknown:
+            yield unknown
+        if resource:
+            numbers = (int(port) for port in resource.ports if port.isdecimal())
+            own = [port for port in numbers if not any(port in ports for ports in facts.pool_ports.values())]
+            yield from _find_screen_port(f"DRBD {resource.name}", own, "drbd: port")
+
+
+def _find_screen_port(subject: str, ports: Iterable[int], field: str) -> Iterator[Problem]:
+    if port := next((port for port in ports if port in SCREEN_PORTS), None):
+        yield Problem(
+            subject=subject,
+            message="a guest's screen can take the port while DRBD does not listen, and the replicas cannot connect",
+            chain=f"port {port}; libvirt gives a screen with autoport the first free port from {SCREEN_PORTS[0]} on",
+            yaml=f"{field}: none from {SCREEN_PORTS[0]} to {SCREEN_PORTS[-1]} for new disks",
+            by_hand=("remote_display_port_min above DRBD's ports   # in /etc/libvirt/qemu.conf, for disks in use",),
+        )
+
+
+def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, unknown in _used_resources(facts) if unknown)
+    for resource in (each for each, _unknown in _used_resources(facts) if each and each.is_version_9):
+        with_disk = set(resource.hosts) - set(resource.clients)
+        for node, unknown in nodes_with(facts, "drbd"):
+            if unknown:
+                yield unknown
+            if not node or not any(is_same_node(name, node.uname or node.node) for name in with_disk):
+                continue
+            subject, name = f"DRBD {resource.name} on {node.node}", resource.name
+            max_peers = node.drbd_max_peers or {}
+            if 1 in (max_peers.get(device) for device in resource.devices):
+                yield Problem(
+                    subject=subject,
+                    message="after a power cut while the peer is away, DRBD 9.2.16 can lose acknowledged writes",
+                    chain="metadata with space for one peer",
+                    by_hand=(
+                        advise_step(
+                            f"kvmha drain {node.node}",
+                            condition="one node at a time, while kvmha drbd status shows all UpToDate",
+                        ),
+                        f"extend the disk with the metadata of {name} by 32 MiB per TiB, and 4 MiB at least   # on "
+                        f"{node.node}, once {name} is down there",
+                        advise_step(
+                            f"drbdadm create-md --max-peers=2 {name}", "DRBD then copies the whole disk", node=node.node
+                        ),
+                        advise(f"kvmha undrain {node.node}"),
+                    ),
+                )
+            elif not max_peers.keys() >= set(resource.devices):
+                reason = "metadata not read (run this check there, or give facts of --format 2)"
+                yield Unknown(subject=subject, message=node.why_unknown.get("drbd_max_peers", reason))
+
+
+RULES = (
+    Rule(id="drbd-fencing", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_fencing,
+         looks_at="DRBD's fencing policy.",
+         why="Only resource-and-stonith stops writes until the peer is known to be outdated or off."),
+    Rule(id="drbd-handlers", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_handlers,
+         looks_at="The handlers fence-peer and unfence-peer, with a fencing policy.",
+         why="A fencing policy acts through its handlers."),
+    Rule(id="drbd-client-fencing", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_client_fencing,
+         looks_at="The fencing policy towards a host without a disk.",
+         why="The loss of a tie-breaker should cost nothing."),
+    Rule(id="drbd-two-primaries", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_two_primaries,
+         looks_at="allow-two-primaries without promoted-max=2.",
+         why="Two primaries are needed only during a migration."),
+    Rule(id="drbd-after-split", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_after_split,
+         looks_at="after-sb-0pri, after-sb-1pri and after-sb-2pri.",
+         why="An administrator should choose which node's data are discarded."),
+    Rule(id="drbd-split-writes", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_split_writes,
+         looks_at="resource-only and discard-secondary in a promotable clone.",
+         why="Both are customary, and can lose writes."),
+    Rule(id="drbd-ping", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_ping,
+         looks_at="timeout against ping-int and connect-int.",
+         why="drbd.conf(5) requires timeout to be lower than both."),
+    Rule(id="drbd-ping-short", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_ping_short,
+         looks_at="ping-timeout against 0.3 s.",
+         why="A lost ping means a lost peer, which is fenced."),
+    Rule(id="drbd-protocol", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_protocol,
+         looks_at="The protocol.",
+         why="Only protocol C waits until the data are on both disks."),
+    Rule(id="drbd-io-error", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_io_error,
+         looks_at="on-io-error.",
+         why="With detach, the second replica takes over from a failed disk."),
+    Rule(id="drbd-quorum", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_quorum,
+         looks_at="DRBD's quorum, with three hosts and more.",
+         why="With three nodes, quorum stops a replica that is cut off."),
+    Rule(id="drbd-max-peers", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_drbd_max_peers,
+         looks_at="How many peers the metadata of each replica of DRBD 9 have space for.",
+         why="With space for one peer, a replica that was promoted may lack extents in its activity log."),
+    Rule(id="drbd-screen-port", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_screen_port,
+         looks_at="The ports of DRBD resources and pools: none from 5900 to 5999.",
+         why="libvirt gives these ports to VNC and SPICE. Guests whose screens have no port are no risk."),
+    Rule(id="drbd-verify", severity=NOTE, area=AREA, needs=(CIB,), find=_check_drbd_verify,
+         looks_at="verify-alg.",
+         why="Online verification needs a digest algorithm."),
+)  # fmt: skip

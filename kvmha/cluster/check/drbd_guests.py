@@ -1,0 +1,110 @@
+"""Rules about guests that hold their DRBD disks, and about those that could."""
+
+from __future__ import annotations
+
+from kvmha import PROMOTION_SCORE_PREFIX
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.description import primary_role
+from kvmha.cluster.facts.records import DESCRIPTION, GUEST_AGENT
+from kvmha.remedy import advise, advise_step
+from kvmha.tools.libvirt import hook
+from kvmha.tools.pacemaker.cib import Expression, is_true
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.cluster.check.rule import RuleResult
+    from kvmha.cluster.facts import Facts
+    from kvmha.tools.pacemaker.cib import Cib
+
+AREA = "drbd"
+
+
+def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
+    roles = primary_role.list_primaries(facts.cib) if facts.cib is not None and facts.source != DESCRIPTION else ()
+    for role in roles:
+        yield Problem(
+            subject=role,
+            message="the Primary role moves before its guest, so a migration that fails restarts the guest",
+            chain=primary_role.PRIMARY_AGENT,
+            by_hand=(advise_step("kvmha drbd convert", condition="once all nodes are upgraded; the guests run on"),),
+        )
+
+
+def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
+    if not any(map(primary_role.list_named, facts.resources((GUEST_AGENT,)))):
+        return
+    for node, unknown in nodes_with(facts, "has_libvirt_hook"):
+        if unknown:
+            yield unknown
+        elif node and not node.has_libvirt_hook:
+            yield Problem(
+                subject=node.node,
+                message="no guest on DRBD can migrate to this node: its libvirt lacks the hook that promotes the disks",
+                chain=f"{hook.PATH} is missing, or not executable",
+                by_hand=(
+                    f"install kvmha's package again on {node.node}, or after pip: "
+                    + advise("kvmha install-agents", node=node.node, place="there"),
+                ),
+            )
+
+
+def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
+    live = facts.cib
+    if live is None:
+        return
+    ties = primary_role.list_ties(live) if primary_role.find(live) == primary_role.GUEST else {}
+    in_sets = {name for each in live.colocations for one in each.sets for name in one.resources}
+    for guest in facts.resources((GUEST_AGENT,)):
+        named = primary_role.list_named(guest)
+        if named and (guest.parent or guest.id in in_sets):
+            yield Unknown(subject=guest.id, message="its constraints are those of a group or a set")
+            continue
+        lacking = [f"{disk}: {lack}" for disk in named for lack in _list_lacking(live, guest.id, disk)]
+        lacking += [f"{disk}: not in drbd_resources" for disk in ties.get(guest.id, ()) if disk not in named]
+        if lacking:
+            yield Problem(
+                subject=guest.id,
+                message="is not tied to a DRBD disk: it can start without the disk, or lose it while it runs",
+                chain="; ".join(lacking),
+                yaml="guests: name the resource under disks; "
+                + advise(f"kvmha cluster apply cluster.yaml --overwrite {guest.id}", blanks=["cluster.yaml"]),
+                by_hand=("add what is missing, as docs/drbd.md shows it; make the order of the starts again, last",),
+            )
+
+
+def _list_lacking(live: Cib, guest: str, disk: str) -> Iterator[str]:
+    """Yield what a guest lacks of the constraints for a disk that it holds."""
+    replicas = (each for each in live.primitives() if each.agent == primary_role.REPLICA_AGENT)
+    clone = next((each.parent for each in replicas if each.params.get("drbd_resource") == disk), None)
+    if clone is None:
+        yield f"no clone of {primary_role.REPLICA_AGENT}"
+        return
+    colocated = (each for each in live.colocations if (each.resource, each.with_resource) == (guest, clone))
+    if not any(each.score.lstrip("+") == "INFINITY" for each in colocated):
+        yield f"no colocation with {clone}"
+    orders = [each for each in live.orders if {each.first, each.then} == {guest, clone} and each.kind != "Optional"]
+    if not any(each.first == clone and is_true(each.symmetrical or "true") for each in orders):
+        yield f"no symmetrical order after {clone}"
+    if not any((each.first, each.first_action) == (guest, "stop") for each in orders[:1]):
+        yield f"no order of its stop before that of {clone}, as the first order between the two"
+    rules = (rule for each in live.locations if each.resource == guest for rule in each.rules)
+    parts = (part for rule in rules if rule.score == "-INFINITY" for part in rule.expressions)
+    terms = (part.attributes for part in parts if isinstance(part, Expression))
+    attribute = PROMOTION_SCORE_PREFIX + disk
+    if not any((term.get("operation"), term.get("attribute")) == ("not_defined", attribute) for term in terms):
+        yield f"no rule against nodes without {attribute}"
+
+
+RULES = (
+    Rule(id="drbd-untied", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_untied,
+         looks_at="That drbd_resources of a guest and its constraints name the same disks.",
+         why="The agent promotes the disks, and only the constraints keep the guest to current replicas."),
+    Rule(id="drbd-hook", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_drbd_hook,
+         looks_at="kvmha's hook of libvirt on each node, if guests hold DRBD disks.",
+         why="The hook promotes the disks on the target of a migration."),
+    Rule(id="drbd-convert", severity=NOTE, area=AREA, needs=(CIB,), find=_check_drbd_convert,
+         looks_at="DRBDPrimary resources as cluster.yaml made them.",
+         why="A guest that holds its own disks runs on after a failed migration."),
+)  # fmt: skip

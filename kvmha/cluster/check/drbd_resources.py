@@ -1,0 +1,166 @@
+"""Rules about DRBD as resources: clones, promotions, and colocations with them."""
+
+from __future__ import annotations
+
+from kvmha.cluster.check.drbd_configuration import (
+    PING_INTERVAL_S,
+    PING_TIMEOUT_DS,
+    TIMEOUT_DS,
+    allows_two_primaries,
+    net_number,
+)
+from kvmha.cluster.check.remedies import APPLY, set_timeout
+from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
+from kvmha.cluster.description import primary_role
+from kvmha.cluster.facts.guest_stacks import GuestStacks
+from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENT, PRIMARY_AGENT
+from kvmha.cluster.facts.ties import PROMOTE
+from kvmha.policy import timing
+from kvmha.policy.formats import format_exact_seconds
+from kvmha.remedy import advise, advise_step
+from kvmha.tools.pacemaker.cib import is_true
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.cluster.check.rule import RuleResult
+    from kvmha.cluster.facts import Facts
+    from kvmha.tools.drbd.drbd_conf import DrbdResource
+    from kvmha.tools.pacemaker.cib import Resource
+
+AREA = "drbd"
+
+HANDLER_S = 10.0
+"""What a fence-peer handler needs in addition to the fencing: it writes a constraint and waits for the CIB."""
+
+
+def _find_clone(facts: Facts, resource: Resource) -> Resource | None:
+    around = facts.ties.find_outermost(resource.id)
+    return around if around.kind == "clone" else None
+
+
+def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
+    single = {each.name for each in facts.drbd or () if not allows_two_primaries(each)}
+    for resource in facts.resources(DRBD_AGENTS):
+        most = facts.ties.count_instances((resource.id, PROMOTE))
+        is_own = resource.agent == primary_role.REPLICA_AGENT
+        if most > 1 and (is_own or resource.params.get("drbd_resource") in single):
+            clone = facts.ties.find_outermost(resource.id).id
+            refuser = resource.agent if is_own else "DRBD without allow-two-primaries"
+            yield Problem(
+                subject=clone,
+                message=f"both replicas are to stay promoted, which {refuser} refuses",
+                chain=f"promoted-max {most}",
+                yaml="the templates use a clone that is not promotable; " + APPLY,
+                by_hand=(
+                    advise_step(
+                        f"pcs resource meta {clone} promoted-max=1", condition="while only one node is promoted"
+                    ),
+                ),
+            )
+
+
+def _check_drbd_notify(facts: Facts) -> Iterator[RuleResult]:
+    for resource in facts.resources(DRBD_AGENTS):
+        clone = _find_clone(facts, resource)
+        if clone is not None and not is_true(clone.meta.get("notify", resource.meta.get("notify", "false"))):
+            yield Problem(
+                subject=clone.id,
+                message="no notifications: the agent learns late that a peer has gone",
+                chain="notify not set",
+                yaml="the templates set this option; " + APPLY,
+                commands=(f"pcs resource meta {clone.id} notify=true",),
+            )
+
+
+def _check_drbd_no_clone(facts: Facts) -> Iterator[RuleResult]:
+    for resource in facts.resources(DRBD_AGENTS):
+        if _find_clone(facts, resource) is None:
+            yield Problem(
+                subject=resource.id,
+                message="not a clone: only one node has the device up, and nothing is replicated",
+                chain=f"{resource.agent} outside a clone",
+                yaml="the templates make the clone; " + APPLY,
+                by_hand=(advise(f"pcs resource clone {resource.id} notify=true interleave=true"),),
+            )
+
+
+def peer_lost_s(drbd: DrbdResource | None) -> float:
+    """Return the seconds after which DRBD has noticed that a peer is gone."""
+    if drbd is None:
+        return timing.peer_lost_s(
+            ping_interval_s=PING_INTERVAL_S, ping_timeout_ds=PING_TIMEOUT_DS, timeout_ds=TIMEOUT_DS
+        )
+    return timing.peer_lost_s(
+        ping_interval_s=net_number(drbd, "ping-int", PING_INTERVAL_S),
+        ping_timeout_ds=net_number(drbd, "ping-timeout", PING_TIMEOUT_DS),
+        timeout_ds=net_number(drbd, "timeout", TIMEOUT_DS),
+    )
+
+
+def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
+    ring = facts.ring
+    if ring is None:
+        return
+    for resource in facts.resources((*DRBD_AGENTS, PRIMARY_AGENT, GUEST_AGENT)):
+        operation = "promote" if resource.agent in DRBD_AGENTS else "start"
+        is_guest = resource.agent == GUEST_AGENT
+        names = primary_role.list_named(resource) if is_guest else [resource.params.get("drbd_resource", "")]
+        clone = _find_clone(facts, resource)
+        if not names or (operation == "promote" and (clone is None or not clone.is_promotable)):
+            continue
+        lost = max(peer_lost_s(next((each for each in facts.drbd or () if each.name == name), None)) for name in names)
+        member = ring.totem.lost_ms / 1000.0
+        least = max(lost, member) + HANDLER_S
+        limit, is_set = facts.timeout_s(resource, operation)
+        if limit < least:
+            yield Problem(
+                subject=resource.id,
+                message=f"{operation} timeout too short: after the loss of the peer, the timeout expires before DRBD "
+                "and the cluster have detected the loss",
+                chain=f"max(DRBD {lost:g} s, token + consensus {member:g} s) + handler {HANDLER_S:g} s = "
+                f"{least:g} s > {operation} {format_exact_seconds(limit)}{'' if is_set else ', which nobody set'}",
+                yaml="the templates compute the timeout; " + APPLY,
+                commands=set_timeout(facts, resource, operation, int(least / 10 + 1) * 10),
+            )
+
+
+def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
+    if facts.cib is None:
+        return
+    stacks = GuestStacks(facts)
+    # Where it is known who needs a disk, storage-untied names the constraint.
+    used = facts.ties.colocated | {need.lower for guest in facts.guests for need in stacks.list_needs(guest.id)}
+    # No guest has to hold a disk, such as one that a pool keeps; drbd-untied is about those that do.
+    used |= primary_role.list_held(facts.cib).keys()
+    for resource in facts.resources(DRBD_AGENTS):
+        if not {resource.id, resource.parent} & used:
+            around = facts.ties.find_outermost(resource.id)
+            target = f"Promoted {around.id}" if around.is_promotable else around.id
+            yield Problem(
+                subject=resource.parent or resource.id,
+                message="no guest is colocated with this resource: a guest can start where its disk is not writable",
+                chain="no mandatory colocation names the resource",
+                yaml="guests: name the resource under disks; " + APPLY,
+                by_hand=(advise(f"pcs constraint colocation add GUEST with {target}", blanks=["GUEST"]),),
+            )
+
+
+RULES = (
+    Rule(id="drbd-promoted-max", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_promoted_max,
+         looks_at="promoted-max against the agent and allow-two-primaries.",
+         why="Pacemaker promotes as many instances as promoted-max allows."),
+    Rule(id="drbd-notify", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_notify,
+         looks_at="notify of DRBD's clone.",
+         why="The DRBD agents learn of their peer from notifications."),
+    Rule(id="drbd-no-clone", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_no_clone,
+         looks_at="That DRBD is a clone.",
+         why="Each replica is an instance of the clone."),
+    Rule(id="drbd-promote-time", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_drbd_promote_time,
+         looks_at="The timeout of a promotion against DRBD's detection, token and consensus, and the handler.",
+         why="After the loss of a node, a promotion waits for the detection and for the handler."),
+    Rule(id="drbd-loose", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_loose,
+         looks_at="That a resource is colocated with each DRBD clone.",
+         why="A guest must run where its disk is."),
+)  # fmt: skip

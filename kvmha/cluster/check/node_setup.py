@@ -1,0 +1,223 @@
+"""Rules about the set-up of the nodes themselves."""
+
+from __future__ import annotations
+
+from kvmha.cluster.check.remedies import SETUP
+from kvmha.cluster.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
+from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.package_names import APT, REINSTALL
+from kvmha.remedy import advise, advise_step
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.cluster.check.rule import RuleResult
+    from kvmha.cluster.facts import Facts
+
+AREA = "hosts"
+
+CONFIGURATIONS = {
+    "corosync_conf": ("corosync.conf", "corosync -t"),
+    "drbd": ("DRBD's configuration", "drbdadm dump all"),
+    "sbd_header": ("the first disk of sbd", "sbd -d {disk} dump"),
+}
+"""By field of a node's facts: the configuration that may be refused, and the command that shows why."""
+
+LIBVIRT_UNITS = ("libvirtd.service", "virtqemud.service")
+
+
+def _check_clock(facts: Facts) -> Iterator[RuleResult]:
+    for node, unknown in nodes_with(facts, "is_clock_synchronised"):
+        if unknown:
+            yield unknown
+        elif node and not node.is_clock_synchronised:
+            yield Problem(
+                subject=node.node,
+                message="clock not synchronised: failures expire at the wrong time, and the logs of two nodes cannot "
+                "be compared",
+                chain="not synchronised",
+                yaml="hosts: time_servers",
+                by_hand=(advise_step("systemctl enable --now chrony", "chronyd on other systems", node=node.node),),
+            )
+
+
+def _check_power_key(facts: Facts) -> Iterator[RuleResult]:
+    for node_facts in facts.nodes:
+        if node_facts.acpid_rule:
+            yield Problem(
+                subject=node_facts.node,
+                message="shuts down cleanly when its power button is pressed, so fencing by the button takes minutes",
+                chain=f"acpid runs, and acts on the button by {node_facts.acpid_rule}",
+                by_hand=(advise_step("systemctl disable --now acpid.service acpid.socket", node=node_facts.node),),
+            )
+    for node, unknown in nodes_with(facts, "power_key"):
+        if unknown:
+            yield unknown
+        elif node and node.power_key not in ("ignore", ""):
+            yield Problem(
+                subject=node.node,
+                message="shuts down cleanly when its power button is pressed, so fencing by the button takes minutes",
+                chain=f"logind HandlePowerKey={node.power_key}; expected ignore",
+                yaml="hosts: {power_button: ignore}",
+                by_hand=(
+                    "write HandlePowerKey=ignore into /etc/systemd/logind.conf.d/kvmha.conf, then restart logind",
+                ),
+            )
+
+
+def _check_libvirt_guests(facts: Facts) -> Iterator[RuleResult]:
+    for node, unknown in nodes_with(facts, "units"):
+        if unknown:
+            yield unknown
+        unit = node.unit("libvirt-guests.service") if node else None
+        if node and unit and unit.is_enabled:
+            yield Problem(
+                subject=node.node,
+                message="libvirt-guests.service suspends or stops guests at shutdown and starts them at boot, without "
+                "the cluster",
+                chain="libvirt-guests.service is enabled",
+                yaml="the templates disable the service; " + SETUP,
+                by_hand=(advise_step("systemctl disable libvirt-guests.service", node=node.node),),
+            )
+
+
+def _check_shutdown_order(facts: Facts) -> Iterator[RuleResult]:
+    for node, unknown in nodes_with(facts, "units"):
+        if unknown:
+            yield unknown
+        pacemaker = node.unit("pacemaker.service") if node else None
+        manager = node.package_manager if node else APT
+        for name in LIBVIRT_UNITS if node and pacemaker and pacemaker.is_installed else ():
+            unit = node.unit(name) if node else None
+            if unit and unit.is_installed and pacemaker and name not in pacemaker.after:
+                yield Problem(
+                    subject=node.node if node else "",
+                    message=f"at shutdown {name} stops before the cluster has moved the guests, and the node is fenced",
+                    chain=f"pacemaker.service is not After={name}",
+                    by_hand=(
+                        advise_step(
+                            f"{REINSTALL.get(manager, REINSTALL[APT])} kvmha-agents",
+                            "brings the drop-in for pacemaker.service that sets the order",
+                            node=node.node if node else "",
+                        ),
+                    ),
+                )
+
+
+def _check_cluster_not_enabled(facts: Facts) -> Iterator[RuleResult]:
+    for node, unknown in nodes_with(facts, "units"):
+        if unknown:
+            yield unknown
+        lacking = [
+            name
+            for name in ("corosync.service", "pacemaker.service")
+            if node and (unit := node.unit(name)) and unit.is_installed and not unit.is_enabled
+        ]
+        if node and lacking:
+            yield Problem(
+                subject=node.node,
+                message="the cluster does not start at boot: after fencing the node stays out, and the next failure "
+                "finds no spare",
+                chain=f"{' and '.join(lacking)} not enabled",
+                by_hand=(advise(f"pcs cluster enable {node.node}"),),
+            )
+
+
+def _check_cold_start(facts: Facts) -> Iterator[RuleResult]:
+    results = list(_check_cluster_not_enabled(facts))
+    yield from (result for result in results if not isinstance(result, Problem))
+    lacking = [result.subject for result in results if isinstance(result, Problem)]
+    has_device = facts.ring is not None and facts.ring.quorum.device is not None
+    if lacking and 2 * len(lacking) >= len(facts.node_names) + has_device:
+        yield Problem(
+            subject=", ".join(lacking),
+            message="too few nodes start the cluster at boot for a quorum: after a blackout no guest starts",
+            chain=f"corosync or Pacemaker is not enabled on {len(lacking)} of {len(facts.node_names)} nodes",
+            by_hand=(advise("pcs cluster enable --all"),),
+        )
+
+
+def _check_two_libvirts(facts: Facts) -> Iterator[RuleResult]:
+    for node, unknown in nodes_with(facts, "units"):
+        if unknown:
+            yield unknown
+        # Either is started by its socket, too.
+        units = [unit.name for unit in (node and node.units) or () if unit.is_enabled]
+        enabled = [
+            next((name for name in units if name.startswith(daemon)), "") for daemon in ("libvirtd.", "virtqemud.")
+        ]
+        if node and all(enabled):
+            yield Problem(
+                subject=node.node,
+                message="two libvirt daemons manage the same guests, and each daemon knows only some of the guests",
+                chain=f"{' and '.join(enabled)} are enabled",
+                by_hand=(
+                    advise_step(
+                        "systemctl disable --now libvirtd.service libvirtd.socket",
+                        "or the modular ones",
+                        node=node.node,
+                    ),
+                ),
+            )
+
+
+def _check_configuration_refused(facts: Facts) -> Iterator[RuleResult]:
+    is_used = {"drbd": bool(facts.resources((*DRBD_AGENTS, PRIMARY_AGENT))), "sbd_header": facts.uses_sbd}
+    for node, unknown in nodes_with(facts, "node"):
+        if unknown:
+            yield unknown
+        for field, (configuration, test) in CONFIGURATIONS.items() if node else ():
+            refusal = node.refusal(field) if node and is_used.get(field, True) else ""
+            if node and refusal:
+                disk = (node.sbd or {}).get("SBD_DEVICE", "").partition(";")[0]
+                yield Problem(
+                    subject=node.node,
+                    message=f"{configuration} is refused by the program that reads it, so the settings are not checked",
+                    chain=refusal,
+                    by_hand=(f"{test.format(disk=disk)}   # on {node.node}, until no error is left",),
+                )
+
+
+def _check_alert_conf(facts: Facts) -> Iterator[RuleResult]:
+    for node, unknown in nodes_with(facts, "alert_mistakes"):
+        if unknown:
+            yield unknown
+        for mistake in node.alert_mistakes if node else ():
+            yield Problem(
+                subject=node.node if node else "",
+                message="a line of alert.conf is ignored, so the recipient on that line gets no alerts",
+                chain=mistake,
+                by_hand=("correct the line on that node, until kvmha alerts reports no mistake",),
+            )
+
+
+RULES = (
+    Rule(id="alert-conf", severity=ERROR, area=AREA, needs=(NODES,), find=_check_alert_conf,
+         looks_at="The lines of /etc/kvmha/alert.conf on each node.",
+         why="A wrong recipient goes unnoticed until an alert is lost."),
+    Rule(id="configuration-refused", severity=ERROR, area=AREA, needs=(NODES,), find=_check_configuration_refused,
+         looks_at="What corosync, drbdadm and sbd say about their own configuration on each node.",
+         why="The program keeps its old configuration, and fails at its next start."),
+    Rule(id="clock", severity=WARNING, area=AREA, needs=(NODES,), find=_check_clock,
+         looks_at="That the clock of each node is synchronised.",
+         why="Times of failures, tickets and logs are compared between nodes."),
+    Rule(id="power-key", severity=WARNING, area=AREA, needs=(NODES,), find=_check_power_key,
+         looks_at="What logind and acpid do when the power button is pressed.",
+         why="Many controllers switch a node off by pressing the button, and fencing must be immediate."),
+    Rule(id="libvirt-guests", severity=ERROR, area=AREA, needs=(NODES,), find=_check_libvirt_guests,
+         looks_at="libvirt-guests.service.",
+         why="Only the cluster may start and stop the guests."),
+    Rule(id="shutdown-order", severity=ERROR, area=AREA, needs=(NODES,), find=_check_shutdown_order,
+         looks_at="That pacemaker.service starts after libvirt's daemons.",
+         why="systemd stops services in reverse order, and Pacemaker needs libvirt to stop the guests."),
+    Rule(id="cluster-not-enabled", severity=NOTE, area=AREA, needs=(NODES,), find=_check_cluster_not_enabled,
+         looks_at="That corosync and Pacemaker start at boot.",
+         why="A node that rejoins is a spare."),
+    Rule(id="cold-start", severity=WARNING, area=AREA, needs=(NODES,), find=_check_cold_start,
+         looks_at="That corosync and Pacemaker start at boot on enough nodes for a quorum.",
+         why="Otherwise all guests wait for an administrator after a blackout."),
+    Rule(id="two-libvirts", severity=ERROR, area=AREA, needs=(NODES,), find=_check_two_libvirts,
+         looks_at="That libvirtd and the modular daemons are not both enabled.",
+         why="The daemons share files but do not know of each other."),
+)  # fmt: skip

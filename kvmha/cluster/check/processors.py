@@ -1,0 +1,113 @@
+"""The rules about nodes with unequal processors, and the guests that cannot move between them."""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha.cluster.check.guests import AREA
+from kvmha.cluster.check.rule import CIB, NODES, NOTE, WARNING, Problem, Rule, find_unknown_nodes
+from kvmha.cluster.facts.records import KEPT, definition_path
+from kvmha.policy.cluster_processor import choose_cpu, describe_cpu, describe_harm, describe_lacks, find_differences
+from kvmha.policy.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu
+from kvmha.remedy import advise
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.cluster.check.rule import RuleResult
+    from kvmha.cluster.facts import Facts
+    from kvmha.policy.processors import NodeProcessor
+
+
+def _list_processors(facts: Facts, kind: str) -> dict[str, NodeProcessor]:
+    told = {node.node: node.guest_processor for node in facts.nodes}
+    return {node: processor for node, processor in told.items() if processor is not None and processor.kind == kind}
+
+
+def _check_nodes(facts: Facts) -> Iterator[RuleResult]:
+    yield from find_unknown_nodes(facts, "guest_processor")
+    nodes = _list_processors(facts, KVM)
+    if lacks := find_differences(Cpu(mode=HOST_MODEL), nodes):
+        model = describe_cpu(choose_cpu(list(nodes.values())))
+        yield Problem(
+            subject="processors",
+            message=f"the nodes' processors differ; new guests get the model that all nodes support, {model}",
+            chain=describe_lacks(lacks),
+            yaml="new_guests: cpu names a model, also for a node that will be added later",
+        )
+
+
+def _check_guests(facts: Facts, *, are_named: bool) -> Iterator[RuleResult]:
+    yield from find_unknown_nodes(facts, "guest_processor")
+    by_kind = {kind: _list_processors(facts, kind) for kind in (KVM, EMULATED)}
+    if all(len({(node.features, node.models) for node in nodes.values()}) < 2 for nodes in by_kind.values()):
+        return
+    definitions = {each.path: each for node in facts.nodes for each in node.definitions or () if each.cpu is not None}
+    running = {
+        each.path: each.running_cpu for node in facts.nodes for each in node.definitions or () if each.running_cpu
+    }
+    bans = (
+        {(each.resource, each.node) for each in facts.cib.locations if each.score == "-INFINITY"} if facts.cib else ()
+    )
+
+    @functools.cache
+    def judge(cpu: Cpu, kind: str, names: tuple[str, ...]) -> tuple[str, str]:
+        nodes = {name: by_kind[kind][name] for name in names}
+        lacks = describe_lacks(find_differences(cpu, nodes))
+        return lacks, lacks and describe_cpu(choose_cpu(list(nodes.values())))
+
+    for guest in facts.guests:
+        path = definition_path(guest.resource.params)
+        cpu = definitions[path].cpu if path in definitions else None
+        if cpu is None:
+            continue
+        kind = EMULATED if definitions[path].is_emulated else KVM
+        names = tuple(node for node in by_kind[kind] if (guest.id, node) not in bans)
+        if not judge(cpu, kind, names)[0]:
+            # A failover starts it with its definition; only a migration takes the older processor along.
+            older = running.get(path, cpu)
+            if (
+                not are_named
+                and guest.can_migrate
+                and _is_other(older, cpu)
+                and (lacks := judge(older, kind, names)[0])
+            ):
+                yield Problem(
+                    subject=guest.id,
+                    message=f"cannot migrate live to every node with the processor that it still runs with: {lacks}",
+                    by_hand=(advise(f"kvmha guest restart {guest.id}"),),
+                )
+        elif (cpu.mode == CUSTOM) == are_named and (cpu.model if are_named else guest.can_migrate):
+            lacks, model = judge(cpu, kind, names)
+            take_over = () if path.startswith(KEPT) else (advise(f"kvmha guest add {guest.id}"),)
+            yield Problem(
+                subject=guest.id,
+                message=f"{describe_harm(cpu)}: {lacks} (all have {model})",
+                by_hand=(
+                    *take_over,
+                    advise(f"kvmha guest set {guest.id} cpu=cluster"),
+                    advise(f"kvmha guest restart {guest.id}"),
+                ),
+            )
+
+
+def _is_other(running: Cpu, defined: Cpu) -> bool:
+    """Tell whether a guest was started with another processor; libvirt adds features to that of a running one."""
+    is_kept = (running.mode, running.model) == (defined.mode, defined.model)
+    return not is_kept or not set(defined.disabled) <= set(running.disabled)
+
+
+RULES = (
+    Rule(id="cpu-lacking", severity=WARNING, area=AREA, needs=(CIB, NODES),
+         find=functools.partial(_check_guests, are_named=True),
+         looks_at="The model and the features that each guest names, against the processor of each of its nodes.",
+         why="The guest neither starts on a node that lacks them, nor migrates there."),
+    Rule(id="cpu-of-host", severity=WARNING, area=AREA, needs=(CIB, NODES),
+         find=functools.partial(_check_guests, are_named=False),
+         looks_at="Guests with host-model or host-passthrough, on nodes with unequal processors.",
+         why="Such a guest has to be restarted when its node is drained."),
+    Rule(id="cpu-unequal", severity=NOTE, area=AREA, needs=(NODES,), find=_check_nodes,
+         looks_at="The features that the libvirt of each node can give a guest.",
+         why="Only a guest with the features that all nodes have migrates between all."),
+)  # fmt: skip

@@ -1,0 +1,59 @@
+"""The rule about guests whose screen and keyboard are open to every user of their node."""
+
+from __future__ import annotations
+
+from kvmha.cluster.check.guests import AREA
+from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
+from kvmha.cluster.facts.records import KEPT, definition_path
+from kvmha.remedy import advise, advise_step
+from kvmha.tools.pacemaker import guest_definitions
+from kvmha.tools.pacemaker.cib import own_properties
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from kvmha.cluster.check.rule import RuleResult
+    from kvmha.cluster.facts import Facts
+
+
+def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
+    yield from find_unknown_nodes(facts, "definitions")
+    for guest in facts.guests:
+        path = definition_path(guest.resource.params)
+        seen = [each for node in facts.nodes for each in node.definitions or () if each.path == path]
+        kinds = sorted({kind for each in seen for kind in each.open_screens})
+        kinds = [kind for kind in kinds if kind not in _find_passwords(facts, path)]
+        restart = advise_step(f"kvmha guest restart {guest.id}", "the port is open until then")
+        change = (
+            advise(f"kvmha guest set {guest.id} -- --edit all --graphics listen=none")
+            if path.startswith(KEPT)
+            else f"in <graphics> of {path}, on every node: <listen type='none'/>, and no port, autoport or listen"
+        )
+        if kinds or any(each.runs_with_open_screen for each in seen):
+            yield Problem(
+                subject=guest.id,
+                message="its screen listens without a password: every user of its node can see it, and type",
+                chain=f"<graphics> of the type {' and '.join(kinds)}" if kinds else "it runs with an older definition",
+                by_hand=(change, restart) if kinds else (restart,),
+            )
+
+
+def _find_passwords(facts: Facts, path: str) -> Collection[str]:
+    """Return the types of a guest's screens whose passwords the cluster keeps apart from its definition."""
+    if facts.cib is None or not path.startswith(KEPT):
+        return ()
+    try:
+        stored = guest_definitions.from_properties(own_properties.read(facts.cib, guest_definitions.PROPERTY))
+    except guest_definitions.DefinitionsError:
+        return ()
+    kept = stored.get(path.removeprefix(KEPT))
+    return [kind for kind, password in kept.passwords.items() if password] if kept is not None else ()
+
+
+RULES = (
+    Rule(id="open-screen", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_open_screen,
+         reads=("open_screens",),
+         looks_at="VNC and SPICE of each guest, in its definition and as it runs: a port without a password.",
+         why="Screen and keyboard are root in most guests. `kvmha guest console` needs no port."),
+)  # fmt: skip

@@ -1,0 +1,167 @@
+"""Rules about the tickets of a second site: that one site has released its resources before the other starts them."""
+
+from __future__ import annotations
+
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
+from kvmha.cluster.facts.fence_levels import list_levels
+from kvmha.policy.fencing_levels import without_reserve, worst_case_s
+from kvmha.policy.formats import format_exact_seconds
+from kvmha.policy.timing.recovery import DECIDE_MOST_S
+from kvmha.remedy import advise
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.cluster.check.rule import RuleResult
+    from kvmha.cluster.facts import Facts
+    from kvmha.tools.pacemaker.booth_conf import BoothTicket
+    from kvmha.tools.pacemaker.cib import Ticket
+
+AREA = "tickets"
+
+
+def _ticket_constraints(facts: Facts) -> Iterator[tuple[Ticket, BoothTicket | None, Unknown | None]]:
+    """Yield each constraint on a ticket with that ticket's times, or why these are not known."""
+    for constraint in facts.cib.tickets if facts.cib is not None else ():
+        if facts.booth is None:
+            yield (
+                constraint,
+                None,
+                Unknown(subject=constraint.ticket, message="times are only on the nodes, in /etc/booth"),
+            )
+        else:
+            matches = [ticket for ticket in facts.booth.tickets if ticket.name == constraint.ticket]
+            yield constraint, matches[0] if matches else None, None
+
+
+def _check_ticket_overlap(facts: Facts) -> Iterator[RuleResult]:
+    for constraint, ticket, unknown in _ticket_constraints(facts):
+        if unknown:
+            yield unknown
+        if ticket is None:
+            continue
+        policy = constraint.loss_policy or "stop"
+        if policy == "freeze":
+            yield Problem(
+                subject=constraint.resource,
+                message="keeps running when the ticket is lost, while the other site starts the resource as well",
+                chain=f"loss-policy freeze of {constraint.id}",
+                yaml="booth: tickets: {loss_policy: fence}",
+                by_hand=(advise(f"pcs constraint ticket add {ticket.name} {constraint.resource} loss-policy=fence"),),
+            )
+            continue
+        needed, chain = _longest_fencing(facts) if policy == "fence" else _longest_stop(facts, constraint)
+        if ticket.acquire_after < needed:
+            yield _describe_overlap(ticket, needed, chain)
+
+
+def _check_later_levels(facts: Facts) -> Iterator[RuleResult]:
+    for constraint, ticket, unknown in _ticket_constraints(facts):
+        if unknown:
+            yield unknown
+        if ticket is not None and constraint.loss_policy == "fence":
+            needed, chain = _longest_fencing(facts, with_later_levels=True)
+            if _longest_fencing(facts)[0] <= ticket.acquire_after < needed:
+                problem = _describe_overlap(ticket, needed, chain)
+                yield problem.replace(message=f"if a fence device fails, {problem.message}")
+
+
+def _describe_overlap(ticket: BoothTicket, needed: float, chain: str) -> Problem:
+    return Problem(
+        subject=ticket.name,
+        message="the other site may take the ticket before this site has released the resources, which then run twice",
+        chain=f"acquire-after {format_exact_seconds(ticket.acquire_after)} < {chain}",
+        yaml=f"booth: tickets: {{acquire_after: {int(needed // 10 + 1) * 10}}}",
+        by_hand=(f"acquire-after = {int(needed // 10 + 1) * 10}   # in booth.conf, at all sites",),
+    )
+
+
+def _longest_fencing(facts: Facts, *, with_later_levels: bool = False) -> tuple[float, str]:
+    """Return the longest time of a node's fencing, and the calculation."""
+    worst, which = 0.0, "a watchdog"
+    for node in facts.node_names:
+        levels = list_levels(facts, node) if with_later_levels else without_reserve(list_levels(facts, node))
+        if worst_case_s(levels) > worst:
+            worst = worst_case_s(levels)
+            which = ", then ".join(" and ".join(level.names) for level in levels)
+    worst = max(worst, facts.watchdog_wait_s)
+    needed = DECIDE_MOST_S + worst
+    return needed, f"decision {DECIDE_MOST_S:g} + fencing by {which} {worst:g} = {needed:g} s"
+
+
+def _longest_stop(facts: Facts, constraint: Ticket) -> tuple[float, str]:
+    """Return the longest time to stop what a constraint binds, and the calculation."""
+    names = {constraint.resource, *(name for group in constraint.sets for name in group.resources)}
+    worst, which = 0.0, constraint.resource
+    for resource in facts.cib.primitives() if facts.cib is not None else ():
+        if resource.id in names or resource.parent in names:
+            limit = facts.timeout_s(facts.cib.effective(resource), "stop")[0] if facts.cib is not None else 0.0
+            if limit > worst:
+                worst, which = limit, resource.id
+    needed = DECIDE_MOST_S + worst
+    return needed, f"decision {DECIDE_MOST_S:g} + stop of {which} {worst:g} = {needed:g} s"
+
+
+def _check_ticket_retries(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, _, unknown in _ticket_constraints(facts) if unknown)
+    for ticket in facts.booth.tickets if facts.booth is not None else ():
+        total = ticket.timeout * (ticket.retries + 1)
+        if total >= ticket.renewal:
+            yield Problem(
+                subject=ticket.name,
+                message="the next renewal is due before the retries of the last renewal have ended, and a valid ticket "
+                "is lost",
+                chain=f"timeout {ticket.timeout:g} x (retries {ticket.retries} + 1) = {total:g} s >= renewal "
+                f"{ticket.renewal:g} s",
+                yaml=f"booth: tickets: {{expire: {int(total * 2) + 60}}}",
+                by_hand=(f"expire = {int(total * 2) + 60}   # in booth.conf, at all sites",),
+            )
+
+
+def _check_ticket_voters(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, _, unknown in _ticket_constraints(facts) if unknown)
+    booth = facts.booth
+    if booth is not None and booth.sites and (len(booth.sites) + len(booth.arbitrators)) % 2 == 0:
+        yield Problem(
+            subject="booth",
+            message="even number of voters: if half of the voters are cut off, neither half has a majority, and no "
+            "ticket is granted or renewed",
+            chain=f"{len(booth.sites)} sites + {len(booth.arbitrators)} arbitrators",
+            yaml="booth: arbitrators: an arbitrator at a third site",
+            by_hand=("arbitrator = ADDRESS   # in booth.conf, at all sites",),
+        )
+
+
+def _check_ticket_unknown(facts: Facts) -> Iterator[RuleResult]:
+    for constraint, ticket, unknown in _ticket_constraints(facts):
+        if unknown:
+            yield unknown
+        elif ticket is None:
+            yield Problem(
+                subject=constraint.ticket,
+                message=f"no such ticket in booth: {constraint.resource or 'a resource that needs the ticket'} runs "
+                "nowhere",
+                chain=f"constraint {constraint.id}",
+                yaml="booth: tickets: a ticket of this name",
+                by_hand=(f'ticket = "{constraint.ticket}"   # in booth.conf, at all sites',),
+            )
+
+
+RULES = (
+    Rule(id="ticket-overlap", severity=ERROR, area=AREA, needs=(CIB,), find=_check_ticket_overlap,
+         looks_at="acquire-after of each ticket against the fencing, or the stop, of the ticket's resources.",
+         why="boothd(8): in this time the site that lost a ticket releases its resources."),
+    Rule(id="ticket-later-level", severity=WARNING, area=AREA, needs=(CIB,), find=_check_later_levels,
+         looks_at="acquire-after against a fencing by the last level.",
+         why="The levels before it time out first."),
+    Rule(id="ticket-retries", severity=ERROR, area=AREA, find=_check_ticket_retries,
+         looks_at="timeout times retries of each ticket against its renewal.",
+         why="boothd(8) requires the retries to end before the next renewal."),
+    Rule(id="ticket-voters", severity=ERROR, area=AREA, find=_check_ticket_voters,
+         looks_at="The number of sites and arbitrators.",
+         why="A ticket is granted by a majority."),
+    Rule(id="ticket-unknown", severity=ERROR, area=AREA, needs=(CIB,), find=_check_ticket_unknown,
+         looks_at="The tickets that constraints name against those of booth.",
+         why="A resource whose ticket nobody grants never starts."),
+)  # fmt: skip

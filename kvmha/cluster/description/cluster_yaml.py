@@ -1,0 +1,274 @@
+"""Read and validate cluster.yaml: field by field, then across fields, with all mistakes reported at once.
+
+Invariant: every ClusterDescription that is returned can be rendered, and its nodes, guests, addresses and fence devices
+have unique names.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import functools
+import re
+
+import yaml
+
+from kvmha.cluster.description import guest_sizes, misleading_values, pool_resources, primary_role, validation
+from kvmha.cluster.description.fields import CLUSTER, ClusterDescription
+from kvmha.cluster.description.resource_ids import fence_device_id
+from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
+from kvmha.cluster.description.yaml_reader import MOST_VALUES, Mistake, Reader, TooManyValues, build_record
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.policy.secret_names import HIDDEN
+from kvmha.record import Record
+from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.pacemaker import cib, cib_names
+from kvmha.tools.pacemaker.cib import escaping, pool_disks
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+    from typing import Any, TypeVar
+
+    from kvmha.cluster.description.guest_sizes import FindDefinition
+    from kvmha.host import Host
+    from kvmha.policy.pools import PoolDisk
+
+    FindDisks = Callable[[str], Iterable[PoolDisk]]
+    T = TypeVar("T")
+
+TEMPLATES = (*TEMPLATE_BY_SIZE.values(), "two-node-qdevice", "stretched-pair")
+"""The folders of cluster-templates."""
+
+REPLACEMENT_CHARACTER = "\ufffd"
+"""What replaces bytes that are not UTF-8, such as text in an old Windows encoding."""
+
+NO_BREAK_SPACE = re.compile(r"^[ \t]*(?:- *)*(?:[\w.-]+:)?[ \t]*\u00a0", re.MULTILINE)
+"""A no-break space where a space belongs: before a key or a value. Within a value it is an ordinary character."""
+
+QUOTED = re.compile(r" '(?!<|\\t')[^']*[^\W_][^']*'")
+"""Text of the file in a message of YAML, with a letter or digit in it; not a token name (<scalar>) or a tab."""
+
+TOKEN_MS_BY_SIZE = {2: 2000, 3: 1300}
+"""Default token by number of nodes: together with the consensus, a lost node is noticed in less than three seconds."""
+
+
+class DescriptionError(UserError):
+    """A cluster.yaml that cannot be used: one line per mistake, ordered by line."""
+
+    def __init__(self, source: str, mistakes: list[Mistake]) -> None:
+        self.mistakes = tuple(sorted(mistakes, key=lambda mistake: mistake.line))
+        super().__init__("\n".join(f"{source}:{mistake}" for mistake in self.mistakes))
+
+
+class PlacedDevice(Record):
+    """A fence device as a resource: its id, the node that it powers off, and when it is tried."""
+
+    id: str
+    node: str
+    level: int
+    agent: str
+    options: Mapping[str, str]
+
+
+def template_folder(description: ClusterDescription) -> str:
+    """Return the folder of cluster-templates for this cluster."""
+    if description.booth:
+        return "stretched-pair"
+    if len(description.nodes) == 2 and description.quorum.device:
+        return "two-node-qdevice"
+    return TEMPLATE_BY_SIZE[len(description.nodes)]
+
+
+def is_pair(description: ClusterDescription) -> bool:
+    """Tell whether both halves of a split stay quorate, so that only fencing decides which one goes on."""
+    return len(description.nodes) == 2 and description.quorum.device is None
+
+
+def fence_devices(description: ClusterDescription) -> tuple[PlacedDevice, ...]:
+    """Return the nodes' own fence devices with their ids; that of sbd is not among them."""
+    return tuple(
+        PlacedDevice(id=fence_device_id(node.name, number, device.name), node=node.name, level=device.level,
+                     agent=device.agent, options=device.options)
+        for node in description.nodes for number, device in enumerate(node.fencing)
+    )  # fmt: skip
+
+
+def read(host: Host, path: str, *, is_applied: bool = False) -> ClusterDescription:
+    """Read a file, without the guests' definitions. Raises DescriptionError, and UserError if there is no such file."""
+    text = read_text(host, path)
+    return parse(text, path, keeps_all=_keeps_all(host, text), is_applied=is_applied)
+
+
+def read_complete(host: Host, path: str) -> ClusterDescription:
+    """Read a file that is to be applied, with the sizes that the guests' definitions say. Raises as ``read``."""
+    return parse_complete(host, read_text(host, path), path)
+
+
+def parse_complete(
+    host: Host, text: str, path: str, *, needs_secrets: bool = True, is_applied: bool = False
+) -> ClusterDescription:
+    """Parse the text of a file, with the sizes that the guests' definitions say. Raises DescriptionError.
+
+    Without ``replication.primary`` it has the form of this node's cluster, unless that is new or another one.
+    """
+    described = parse(
+        text, path, keeps_all=_keeps_all(host, text), needs_secrets=needs_secrets, is_applied=is_applied,
+        find_definition=guest_sizes.DefinitionFinder(host, path),
+        find_disks=functools.partial(pool_disks.query, host),
+    )  # fmt: skip
+    live = _read_own_cib(host) if described.uses_drbd and described.replication.primary is None else None
+    if live is None or live.properties.get("cluster-name", described.cluster) != described.cluster:
+        return described
+    is_new = primary_role.is_new(live) and primary_role.find(live) is None
+    return described if is_new else primary_role.with_live_form(described, live)
+
+
+def _read_own_cib(host: Host) -> cib.Cib | None:
+    """Return the configuration of this node's cluster, also of one that is stopped; None if there is none."""
+    if not host.exists(corosync_conf.PATH):
+        return None
+    with contextlib.suppress(CommandError):
+        return cib.query_document(host).records
+    try:
+        return cib.parse(host.read(cib_names.CIB_FILE))
+    except (OSError, UserError):
+        return None
+
+
+def _keeps_all(host: Host, text: str) -> bool:
+    return escaping.is_truncated(text) and escaping.escapes_fully_here(host)
+
+
+def read_text(host: Host, path: str) -> str:
+    """Return the text of a file. Raises DescriptionError, and UserError if there is no such file."""
+    try:
+        return host.read_user_text(path)
+    except FileNotFoundError as error:
+        raise UserError(f"{path}: cannot read: {error.strerror} (expected the path of a cluster.yaml)") from error
+    except OSError as error:
+        if error.errno == errno.EILSEQ:
+            raise DescriptionError(path, [Mistake(line=1, place="", message=str(error.strerror))]) from None
+        raise UserError(f"{path}: cannot read: {error.strerror}") from error
+
+
+def parse(
+    text: str, source: str, *, keeps_all: bool = False, needs_secrets: bool = False, was_parsed: bool = False,
+    is_applied: bool = False, find_definition: FindDefinition | None = None, find_disks: FindDisks | None = None,
+) -> ClusterDescription:  # fmt: skip
+    """Parse a cluster.yaml; error messages call it ``source``. Raises DescriptionError.
+
+    ``keeps_all`` says that the cluster's Pacemaker stores every text unchanged (kvmha.tools.pacemaker.cib.escaping);
+    ``needs_secrets`` refuses a copy whose passwords are hidden; ``was_parsed`` is for a text that was applied, which
+    libyaml reads in a tenth of the time. That, and any that ``is_applied``, is not held to the rules that came after
+    its release. With ``find_definition``, sizes and disks of guests
+    that are left out come from their definitions, and others are refused. With ``find_disks``, which is given
+    the cluster's name, the disks of DRBD pools join the DRBD resources.
+    """
+
+    def read_nodes(root: yaml.Node | None) -> ClusterDescription:
+        reader = Reader(keeps_all=keeps_all, is_applied=is_applied or was_parsed)
+        return _read_nodes(root, source, reader, find_definition, find_disks, needs_secrets=needs_secrets)
+
+    return parse_yaml(text, source, read_nodes, was_parsed=was_parsed)
+
+
+def parse_yaml(text: str, source: str, read_nodes: Callable[[yaml.Node | None], T], *, was_parsed: bool = False) -> T:
+    """Return what ``read_nodes`` makes of a text; its root is None if that is empty. Raises DescriptionError."""
+    if REPLACEMENT_CHARACTER in text:
+        problem = "not UTF-8 (save the file in that encoding)"
+        raise DescriptionError(
+            source, [Mistake(line=_line_number(text, text.index(REPLACEMENT_CHARACTER)), place="", message=problem)]
+        )
+    foreign = NO_BREAK_SPACE.search(text)
+    if foreign:
+        problem = "no-break space (U+00A0), which YAML does not take for a space (type an ordinary one)"
+        raise DescriptionError(source, [Mistake(line=_line_number(text, foreign.end()), place="", message=problem)])
+    try:
+        root = _compose_quickly(text) if was_parsed else None
+        return read_nodes(root or yaml.compose(text, Loader=yaml.SafeLoader))
+    except yaml.YAMLError as error:
+        raise DescriptionError(source, [_yaml_mistake(text, error)]) from error
+    except TooManyValues:
+        problem = f"more than {MOST_VALUES:,} values once aliases (*) are followed (write the values without aliases)"
+        raise DescriptionError(source, [Mistake(line=1, place="", message=problem)]) from None
+    except RecursionError:
+        problem = "groups or lists nested without end"
+        raise DescriptionError(source, [Mistake(line=1, place="", message=problem)]) from None
+
+
+def _compose_quickly(text: str) -> yaml.Node | None:
+    """Return the nodes of a text by libyaml; None where that is missing, or says no in words of its own."""
+    try:
+        return yaml.compose(text, Loader=yaml.CSafeLoader)
+    except (AttributeError, yaml.YAMLError):
+        return None
+
+
+def _read_nodes(
+    root: yaml.Node | None, source: str, reader: Reader, find_definition: FindDefinition | None,
+    find_disks: FindDisks | None, *, needs_secrets: bool,
+) -> ClusterDescription:  # fmt: skip
+    if root is None:
+        names = ", ".join(field.name for field in CLUSTER if field.required)
+        empty = Mistake(line=1, place="", message=f"empty (expected at least the fields {names})")
+        raise DescriptionError(source, [empty])
+    values = reader.group(root, CLUSTER, "")
+    disks = []
+    if find_disks is not None and values.get("cluster") and values.get("pools"):
+        disks = list(find_disks(values["cluster"]))
+        for place, problem in pool_resources.fill_in(values, disks):
+            reader.report(place, problem)
+    for place, problem in guest_sizes.fill_in(values, find_definition, reader.is_given) if find_definition else ():
+        reader.report(place, problem)
+    pool_resources.keep_leaving(values, disks)
+    for place, problem in validation.find_errors(values):
+        reader.report(place, problem)
+    for place, problem in () if reader.is_applied else misleading_values.find_errors(values):
+        reader.report(place, problem)
+    for place, node in reader.secrets.items() if needs_secrets else ():
+        if node.value == HIDDEN:
+            reader.report(place, f"{HIDDEN} stands for a hidden password (write the real value)")
+    if reader.mistakes:
+        raise DescriptionError(source, reader.mistakes)
+    _fill_in_timing(values)
+    description: ClusterDescription = build_record(values, CLUSTER, ClusterDescription)
+    return description
+
+
+def _fill_in_timing(values: dict[str, Any]) -> None:
+    """Fill in the times that are left out, which depend on the number of nodes and on the token.
+
+    knet's times are always written down, because they do not follow a token that is changed while corosync runs.
+    """
+    times, pair = values["timing"], len(values["nodes"]) == 2
+    if times["token"] is None:
+        times["token"] = TOKEN_MS_BY_SIZE[len(values["nodes"])]
+    token = times["token"]
+    followers = {
+        "consensus": token * 3 // 10 if pair else token * 6 // 5,
+        "knet_ping_interval": token // 5,
+        "knet_ping_timeout": token * 2 // 5,
+    }
+    for name, value in followers.items():
+        if times[name] is None:
+            times[name] = value
+
+
+def _yaml_mistake(text: str, error: yaml.YAMLError) -> Mistake:
+    mark = getattr(error, "problem_mark", None)
+    problem = getattr(error, "problem", None) or str(error).splitlines()[0]
+    # For a character that YAML does not allow there is a position instead.
+    line = mark.line + 1 if mark else _line_number(text, getattr(error, "position", 0))
+    return Mistake(line=line, place="", message=f"not valid YAML: {_hide_quoted_values(problem)}")
+
+
+def _hide_quoted_values(problem: str) -> str:
+    """Return YAML's message without the text that it quotes, which may be part of a password."""
+    hidden = QUOTED.sub("", problem)
+    return problem if hidden == problem else f"{hidden} (quote a value with signs of YAML, such as * ! or \\)"
+
+
+def _line_number(text: str, position: int) -> int:
+    return text.count("\n", 0, position) + 1

@@ -1,0 +1,162 @@
+"""Change the text of a cluster.yaml in one place, and leave the rest as it was written, comments and all."""
+
+from __future__ import annotations
+
+import re
+
+import yaml
+
+from kvmha.cluster.description import yaml_editor
+from kvmha.cluster.description.fields import CLUSTER
+from kvmha.cluster.description.yaml_reader import Reader
+from kvmha.policy.secret_names import HIDDEN, is_secret
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from typing import Any
+
+COMMENTED_WORD = re.compile(r"\w+://(?=\S*@)|([\w-]+)[\"']?[ \t]*([:=]?)[ \t]*")
+"""The beginning of a URL with a login, or a word that may name a secret."""
+
+LINE_BREAKS = "\r\n\x85\u2028\u2029"
+
+
+def hide_secrets(text: str) -> str:
+    """Return the text of a valid cluster.yaml with ``...`` in place of its passwords, in comments as well."""
+    reader = Reader(keeps_all=True, is_applied=True)
+    reader.group(yaml.compose(text, Loader=yaml.SafeLoader), CLUSTER, "")
+    secrets = {(node.start_mark.index, node.end_mark.index) for node in reader.secrets.values()}
+    parts, end, line, secret_line = [], 0, 0, -1
+    for token in yaml.scan(text, Loader=yaml.SafeLoader):
+        if not isinstance(token, yaml.ScalarToken):
+            continue
+        start, next_end = token.start_mark.index, token.end_mark.index
+        is_hidden = any(first <= start and next_end <= last for first, last in secrets)
+        # A comment beside a password is often about the one before.
+        parts.append(_hide_in_comments(text[end:start], is_hidden=is_hidden or line == secret_line))
+        value = text[start:next_end]
+        # The end of a block of text includes its last line break.
+        parts.append(HIDDEN + value[len(value.rstrip()) :] if is_hidden else value)
+        end, line = next_end, token.end_mark.line
+        secret_line = line if is_hidden else secret_line
+    return "".join((*parts, _hide_in_comments(text[end:], is_hidden=line == secret_line)))
+
+
+def _hide_in_comments(text: str, *, is_hidden: bool) -> str:
+    """Return text between the values of a document with its comments hidden from the first word on that names a secret.
+
+    The comment lines below belong to it. With ``is_hidden`` that holds for the first line as a whole.
+    """
+    lines: list[str] = []
+    for line in text.splitlines(keepends=True):
+        code, sign, comment = line.rstrip(LINE_BREAKS).partition("#")
+        if not sign or (lines and code.strip()):
+            is_hidden = False
+        words = () if is_hidden else COMMENTED_WORD.finditer(comment)
+        end = next((word.end() for word in words if _is_before_secret(*word.groups())), None)
+        if is_hidden and comment.strip():
+            comment = f" {HIDDEN}"
+        elif end is not None:
+            comment, is_hidden = comment[:end] + (HIDDEN if comment[end:] else ""), True
+        lines.append(code + sign + comment + line[len(line.rstrip(LINE_BREAKS)) :])
+    return "".join(lines)
+
+
+def _is_before_secret(name: str | None, sign: str | None) -> bool:
+    """Tell whether a secret may follow a match of COMMENTED_WORD; a token alone is corosync's."""
+    return name is None or (is_secret(name) and (bool(sign) or name.lower() != "token"))
+
+
+def format_guest(name: str, fields: Mapping[str, str]) -> str:
+    """Return a guest as an entry of ``guests``; the values are in YAML's form, by places such as backup.every."""
+    groups: dict[str, list[str]] = {}
+    for place, value in (item for item in fields.items() if item[1]):
+        field, _, inner = place.partition(".")
+        groups.setdefault(field, []).append(f"{inner}: {value}")
+    pairs = (f"{field}: {fields.get(field, '{' + ', '.join(inner) + '}')}" for field, inner in groups.items())
+    return f"{{{', '.join((f'name: {name}', *pairs))}}}"
+
+
+def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> str:
+    """Return the text of a valid cluster.yaml with these fields of a guest, which is added if it is not described.
+
+    ``sizes`` are fields that follow from its definition: they are changed only where they stand. A field with an
+    empty value is removed.
+    """
+    described = _read_guests(text)
+    if name in described:
+        number = list(described).index(name)
+        standing = {field: size for field, size in sizes.items() if described[name].get(field, size) != size}
+        # Each new one comes first in its group.
+        for place, value in reversed({**fields, **standing}.items()):
+            path: list[str | int] = ["guests", number, *place.split(".")]
+            text = yaml_editor.set_value(text, path, value) if value else yaml_editor.remove_field(text, path)
+        return text
+    guests, entry = yaml_editor.find_node(text, ("guests",)), format_guest(name, fields)
+    if guests is None:
+        return f"{text.rstrip()}\nguests:\n  - {entry}\n"
+    if not described:
+        return yaml_editor.set_value(text, ("guests",), f"[{entry}]")
+    first = guests.value[0].start_mark.index
+    if guests.flow_style:
+        return f"{text[:first]}{entry}, {text[first:]}"
+    dash = text.rindex("-", 0, first)
+    return f"{text[:dash]}- {entry}\n{' ' * (dash - text.rindex(chr(10), 0, dash) - 1)}{text[dash:]}"
+
+
+def remove_guest(text: str, name: str) -> str:
+    """Return the text of a valid cluster.yaml without a guest, also in the lists of other guests."""
+    described = _read_guests(text)
+    for number, guest in enumerate(described.values()):
+        for field in ("apart_from", "never_with", "after"):
+            if name in (guest.get(field) or ()):
+                others = ", ".join(other for other in guest[field] if other != name)
+                text = yaml_editor.set_value(text, ("guests", number, field), f"[{others}]")
+    if name not in described:
+        return text
+    number = list(described).index(name)
+    text = yaml_editor.unshare(text, ("guests", number))
+    guests = yaml_editor.find_node(text, ("guests",))
+    assert guests is not None, "nothing above the guest is shared"
+    entries = guests.value
+    start, end = entries[number].start_mark.index, yaml_editor.find_end(entries[number])
+    if not guests.flow_style:
+        # With its dash, up to the end of its last line.
+        start, end = text.rindex("\n", 0, text.rindex("-", 0, start)), (text + "\n").index("\n", end)
+    elif number + 1 < len(entries):
+        end = entries[number + 1].start_mark.index
+    elif number:
+        start = yaml_editor.find_end(entries[number - 1])
+    return text[:start] + text[end:]
+
+
+def rename_guest(text: str, old: str, new: str) -> str:
+    """Return the text of a valid cluster.yaml with another name for a guest, wherever it is named."""
+    for number, (name, guest) in enumerate(_read_guests(text).items()):
+        if name == old:
+            text = yaml_editor.set_value(text, ("guests", number, "name"), new)
+        for field in ("apart_from", "never_with", "after"):
+            if old in (guest.get(field) or ()):
+                others = ", ".join(new if other == old else other for other in guest[field])
+                text = yaml_editor.set_value(text, ("guests", number, field), f"[{others}]")
+    for number, address in enumerate(yaml_editor.read_values(text).get("floating_ips") or ()):
+        if isinstance(address, dict) and address.get("follows") == old:
+            text = yaml_editor.set_value(text, ("floating_ips", number, "follows"), new)
+    return text
+
+
+def list_lost_guests(before: str, after: str, wanted: set[str]) -> dict[str, dict[str, str]]:
+    """Return the guests that only the first text has, and with a wanted field; as ``set_guest_fields`` takes them."""
+    by_name, described = dict[str, dict[str, str]](), _read_guests(after)
+    for number, (name, guest) in enumerate(_read_guests(before).items()):
+        if name in described or not wanted & guest.keys():
+            continue
+        nodes = {field: yaml_editor.find_node(before, ("guests", number, field)) for field in guest if field != "name"}
+        by_name[name] = {field: yaml_editor.format_node(node) for field, node in nodes.items() if node is not None}
+    return by_name
+
+
+def _read_guests(text: str) -> dict[str, dict[str, Any]]:
+    guests = yaml_editor.read_values(text).get("guests")
+    return {guest["name"]: guest for guest in guests} if isinstance(guests, list) else {}

@@ -1,0 +1,51 @@
+"""Read and validate the site.yaml of a single machine that stands by for a cluster."""
+
+from __future__ import annotations
+
+from kvmha.cluster.description import cluster_yaml, parsers, site_validation
+from kvmha.cluster.description.fields import CLUSTER
+from kvmha.cluster.description.fields.site import CLUSTER_NAME
+from kvmha.cluster.description.yaml_reader import Field, Mistake, Reader, build_record
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import yaml
+
+    from kvmha.cluster.description.fields import Backup
+    from kvmha.host import Host
+    from kvmha.policy.site import SiteSettings
+
+PATH = "/etc/kvmha/site.yaml"
+
+FIELDS = (
+    Field(name="name", parse=parsers.cluster_name, required=True, help="This site's name.", expects=CLUSTER_NAME),
+    *(field.replace(required=True) for field in CLUSTER if field.name in ("backup", "site")),
+)
+
+
+class MachineDescription(Record):
+    """The whole site.yaml."""
+
+    name: str
+    backup: Backup
+    site: SiteSettings
+
+
+def read(host: Host, path: str = PATH) -> MachineDescription:
+    """Read the file. Raises DescriptionError, and UserError if it cannot be read."""
+
+    def read_nodes(root: yaml.Node | None) -> MachineDescription:
+        reader = Reader(keeps_all=True)
+        if root is None:
+            empty = Mistake(line=1, place="", message="empty (expected the fields name, backup and site)")
+            raise cluster_yaml.DescriptionError(path, [empty])
+        values = reader.group(root, FIELDS, "")
+        for place, problem in site_validation.find_machine_errors(values):
+            reader.report(place, problem)
+        if reader.mistakes:
+            raise cluster_yaml.DescriptionError(path, reader.mistakes)
+        description: MachineDescription = build_record(values, FIELDS, MachineDescription)
+        return description
+
+    return cluster_yaml.parse_yaml(cluster_yaml.read_text(host, path), path, read_nodes)

@@ -1,0 +1,159 @@
+"""The description that was applied last, kept in the cluster's configuration, where every node has it.
+
+It is the text of cluster.yaml as it was written, packed, with ``...`` in place of its passwords.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import zlib
+
+from kvmha.cluster.description import cluster_yaml, description_text
+from kvmha.errors import UserError
+from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
+from kvmha.record import plain
+from kvmha.remedy import advise
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import own_properties
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from typing import Any
+
+    from kvmha.cluster.description.fields import ClusterDescription
+    from kvmha.tools.pacemaker.cib import Element
+
+PROPERTY = "kvmha-description"
+"""The property, and the id of its block."""
+
+HAS_SITE = "kvmha-has-site"
+HAS_POOLS = "kvmha-has-pools"
+LACKS = "kvmha-lacks-"
+"""Properties beside it, by which handlers/has-work tells whether a timer has anything to do."""
+
+TIMED_SECTIONS = ("backup", "site", "snapshots")
+
+SOURCE = "the description applied last"
+"""What messages call it."""
+
+FORMAT = 1
+
+NAMING_OTHERS = ("prefers", "nodes", "apart_from", "never_with")
+
+
+def read(live: cib.Cib) -> ClusterDescription | None:
+    """Return the description; None if nothing was applied yet. Raises UserError if it cannot be read."""
+    text = read_text(live)
+    return None if text is None else cluster_yaml.parse(text, SOURCE, keeps_all=True, was_parsed=True)
+
+
+def read_text(live: cib.Cib) -> str | None:
+    """Return the description as it was written; None if nothing was applied yet. Raises UserError if it is damaged."""
+    packed = own_properties.read(live, PROPERTY).get(PROPERTY)
+    if packed is None:
+        return None
+    try:
+        content = json.loads(zlib.decompress(base64.b64decode(packed, validate=True)))
+        is_newer, text = content["format"] > FORMAT, str(content["text"])
+    except (ValueError, KeyError, TypeError, zlib.error):
+        raise UserError(
+            f"{SOURCE}: damaged in the cluster's configuration",
+            advise("kvmha cluster apply cluster.yaml", "writes it again", blanks=["cluster.yaml"]),
+        ) from None
+    if is_newer:
+        raise UserError(f"{SOURCE}: written by a newer kvmha (upgrade kvmha on this node)")
+    return text
+
+
+def write(root: Element, text: str) -> None:
+    """Write the text of a valid cluster.yaml into a configuration, without its passwords."""
+    content = json.dumps({"format": FORMAT, "text": description_text.hide_secrets(text)})
+    packed = base64.b64encode(zlib.compress(content.encode(), 9)).decode()
+    own_properties.write(root, PROPERTY, {PROPERTY: packed, **dict.fromkeys(_list_marks(text), "true")})
+
+
+def _list_marks(text: str) -> list[str]:
+    """Return the properties that tell the timers what a text has, and what it is known to lack."""
+    try:
+        described = cluster_yaml.parse(text, SOURCE, keeps_all=True, was_parsed=True)
+    except UserError:
+        return [HAS_SITE]
+    marks = [LACKS + section for section in TIMED_SECTIONS if getattr(described, section) is None]
+    if described.site is not None:
+        marks.append(HAS_SITE)
+    if described.pools:
+        marks.append(HAS_POOLS)
+    return marks
+
+
+def replace(root: Element, text: str) -> None:
+    """Write such a text; a guest that it lacks and the cluster keeps does not lose its service and its backups' fields.
+
+    Only the description has those. The rest of its entry comes along, without nodes and guests that are not described.
+    """
+    live = cib.read_records(root)
+    try:
+        before = read_text(live)
+    except UserError:
+        before = None
+    write(root, text)
+    lost = description_text.list_lost_guests(before, text, {"service", "backup"}) if before else {}
+    for name, fields in lost.items():
+        if live.resource(name) is not None and set_guest_fields(root, name, fields, {}):
+            set_guest_fields(root, name, {key: fields[key] for key in fields if key not in NAMING_OTHERS}, {})
+
+
+def set_guest_fields(root: Element, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> str:
+    """Set fields of a guest in the description that the cluster keeps; return why they are not there, or nothing."""
+    return _edit(root, lambda text: description_text.set_guest_fields(text, name, fields, sizes))
+
+
+def remove_guest(root: Element, name: str) -> None:
+    """Remove a guest from the description that the cluster keeps."""
+    _edit(root, lambda text: description_text.remove_guest(text, name))
+
+
+def rename_guest(root: Element, old: str, new: str) -> str:
+    """Rename a guest in the description that the cluster keeps, if it has one; return why not, or nothing."""
+    if not own_properties.read(cib.read_records(root), PROPERTY):
+        return ""
+    return _edit(root, lambda text: description_text.rename_guest(text, old, new))
+
+
+def _edit(root: Element, change: Callable[[str], str]) -> str:
+    """Change the text; return why it stays as it is, or nothing."""
+    try:
+        before = read_text(cib.read_records(root))
+        if before is None:
+            return "no cluster.yaml was applied to this cluster"
+        cluster_yaml.parse(before, SOURCE, keeps_all=True, was_parsed=True)
+        after = change(before)
+        if after != before:
+            cluster_yaml.parse(after, SOURCE, keeps_all=True, is_applied=True)
+            write(root, after)
+    except UserError as error:
+        return str(error).splitlines()[0]
+    return ""
+
+
+def is_same(first: ClusterDescription, second: ClusterDescription) -> bool:
+    """Tell whether two descriptions say the same, but for passwords."""
+    return bool(_without_secrets(plain(first)) == _without_secrets(plain(second)))
+
+
+def _without_secrets(value: Any) -> Any:
+    if isinstance(value, dict):
+        # The addresses of services and repositories are kept whole.
+        return {
+            name: HIDDEN
+            if isinstance(inner, str) and is_secret(name)
+            else inner
+            if name in ("probe", "repository", "offsite")
+            else _without_secrets(inner)
+            for name, inner in value.items()
+        }
+    if isinstance(value, (list, tuple)):
+        return [_without_secrets(inner) for inner in value]
+    return HIDDEN if isinstance(value, str) and has_secret_address(value) else value

@@ -1,0 +1,197 @@
+"""The records of drills on the node that runs them: one file each, written before every step that changes anything.
+
+Invariant: a drill's file announces each step before the step changes a node. So an unfinished
+record without a runner tells what to revert.
+"""
+
+from __future__ import annotations
+
+import json
+
+from kvmha import system_log
+from kvmha.cluster.downtime.drill_records import DrillOrder, Outcome
+from kvmha.errors import UserError
+from kvmha.nodes import lock
+from kvmha.record import plain
+from kvmha.remedy import advise
+from kvmha.stored_json import WrongJson, from_plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from typing import Any
+
+    from kvmha.host import Host
+
+FOLDER = "/var/lib/kvmha/drills"
+
+UNFINISHED_MARKER = "/var/lib/kvmha/drill-under-way"
+"""There for as long as a fault is not reverted: systemd then starts a process that waits for the runner's death."""
+
+ENVIRONMENT_MARK = "KVMHA_DRILL"
+"""In the environment of the commands of ours that a drill starts: its id. They outlive their runner."""
+
+PLANNED, STRIKING, STRUCK, UNDONE, OVER = "planned", "striking", "struck", "undone", "over"
+"""The steps: nothing done yet; it may be done; it is done; it is undone; all is written down."""
+
+UNFINISHED = (STRIKING, STRUCK)
+
+MAX_DRILLS = 500
+
+JOURNALS = "journals"
+"""The journals of all nodes, beside a drill's own file: what is read by people alone would make that too big."""
+
+REPORT_SUFFIXES = ("html", "xml", "log", JOURNALS)
+
+
+def new_id(host: Host, drill: str) -> str:
+    """Return a name that sorts by time."""
+    from datetime import datetime, timezone
+
+    moment = datetime.fromtimestamp(host.wall_clock(), timezone.utc)
+    return f"{moment.strftime('%Y%m%dT%H%M%S')}-{drill}"
+
+
+def file_path(drill_id: str, suffix: str = "json") -> str:
+    """Return where a drill's file is, or its report."""
+    return f"{FOLDER}/{drill_id}.{suffix}"
+
+
+def record_step(host: Host, drill_id: str, state: str, order: DrillOrder, *, pid: int = 0) -> None:
+    """Record a drill's progress durably. Raises OSError: a drill that cannot be recorded is not run."""
+    values = {"id": drill_id, "state": state, "at": host.wall_clock(), "pid": pid, "order": plain(order)}
+    if state in UNFINISHED:
+        host.write(UNFINISHED_MARKER, f"{drill_id}\n")
+    host.write(file_path(drill_id), json.dumps(values), mode=0o600)
+    if state not in UNFINISHED:
+        host.remove(UNFINISHED_MARKER)
+
+
+def log_event(drill_id: str, order: DrillOrder, text: str) -> None:
+    """Log a drill's beginning or end, so that incident reports can tell its faults from real ones."""
+    fields = {"EVENT": "drill", "DRILL": drill_id, "GUEST": order.guest, "TARGET": order.node}
+    system_log.write("kvmha", f"drill {drill_id} of {order.guest or order.node} {text}", fields=fields)
+
+
+def record_outcome(host: Host, outcome: Outcome) -> None:
+    """Record a drill's outcome, and remove the oldest records. One that was not reverted stays unfinished."""
+    unfinished_records = [record for record in find_unfinished(host) if record["id"] == outcome.id]
+    values = {
+        **(unfinished_records[0] if unfinished_records else {"state": OVER}),
+        "id": outcome.id,
+        "order": plain(outcome.order),
+    }
+    host.write(file_path(outcome.id), json.dumps({**values, "outcome": plain(outcome)}), mode=0o600)
+    for old in list_ids(host)[:-MAX_DRILLS]:
+        for suffix in ("json", *REPORT_SUFFIXES):
+            host.remove(file_path(old, suffix))
+
+
+def record_reverted(host: Host, record: dict[str, Any]) -> None:
+    """Record that a drill was reverted after its runner had left it; ``record`` is its file."""
+    state = OVER if "outcome" in record else UNDONE
+    host.write(file_path(record["id"]), json.dumps({**record, "state": state}), mode=0o600)
+    if not find_unfinished(host):
+        host.remove(UNFINISHED_MARKER)
+
+
+def list_ids(host: Host) -> list[str]:
+    """Return the ids of all drills, the oldest first."""
+    return [name[: -len(".json")] for name in host.list_names(FOLDER) if name.endswith(".json")]
+
+
+def read_record(host: Host, drill_id: str) -> dict[str, Any]:
+    """Return a drill's file. Raises UserError."""
+    try:
+        record = json.loads(host.read(file_path(drill_id)))
+        if not isinstance(record, dict) or "order" not in record:
+            raise ValueError("not the record of a drill")
+        return record
+    except FileNotFoundError:
+        raise UserError(
+            f"no such drill on this node: {drill_id}", advise("kvmha drill history", "lists them")
+        ) from None
+    except ValueError as error:
+        raise UserError(f"{file_path(drill_id)}: cannot read: {error}") from None
+
+
+def find_runner(host: Host) -> tuple[int, str]:
+    """Return the process that runs a drill here and the drill's id; 0 for none, no id before it has done anything.
+
+    An update has the same lock, and lock.UPDATE for its id.
+    """
+    pid = lock.read_holder(host)
+    if not pid:
+        return 0, ""
+    if lock.is_update(host, pid):
+        return pid, lock.UPDATE
+    for name in list_ids(host)[-1:]:
+        try:
+            record = read_record(host, name)
+        except UserError:
+            continue
+        if record.get("pid") == pid and record.get("state") != OVER:
+            return pid, name
+    return pid, ""
+
+
+def write_reports(host: Host, drill_id: str, texts: Mapping[str, str]) -> None:
+    """Write what belongs to a drill, by suffix, for root alone: journald does not show its entries to everybody."""
+    for suffix, text in texts.items():
+        host.write(file_path(drill_id, suffix), text, mode=0o600)
+
+
+def find_unfinished(host: Host) -> list[dict[str, Any]]:
+    """Return the records of drills whose fault may not be reverted, the oldest first."""
+    records = []
+    for name in list_ids(host):
+        try:
+            record = read_record(host, name)
+        except UserError:
+            continue
+        if record.get("state") in UNFINISHED:
+            records.append(record)
+    return records
+
+
+def read_outcome(host: Host, drill_id: str) -> Outcome:
+    """Return a drill's outcome. Raises UserError for one that did not finish."""
+    record = read_record(host, drill_id)
+    if "outcome" not in record:
+        raise UserError(f"{drill_id}: no report: the drill did not finish (state: {record.get('state')})")
+    return parse_outcome(record["outcome"])
+
+
+def read_journals(host: Host, drill_id: str) -> str:
+    """Return the nodes' journals of a drill; empty if they were not kept."""
+    try:
+        return host.read(file_path(drill_id, JOURNALS))
+    except OSError:
+        return ""
+
+
+def read_outcomes(host: Host) -> list[Outcome]:
+    """Return the outcomes of all finished drills, the oldest first."""
+    results = []
+    for name in list_ids(host):
+        try:
+            results.append(read_outcome(host, name))
+        except UserError:
+            continue
+    return results
+
+
+def parse_order(values: object) -> DrillOrder:
+    """Return an order from its record. Raises UserError if it is incomplete."""
+    try:
+        return from_plain(DrillOrder, values)
+    except WrongJson as error:
+        raise UserError(f"the record of a drill is incomplete: {error}") from None
+
+
+def parse_outcome(values: object) -> Outcome:
+    """Return an outcome from its record. Raises UserError if it is incomplete."""
+    try:
+        return from_plain(Outcome, values)
+    except WrongJson as error:
+        raise UserError(f"the record of a drill is incomplete: {error}") from None

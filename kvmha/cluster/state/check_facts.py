@@ -1,0 +1,178 @@
+"""The facts that the checks judge: of a description, of files, of the running cluster, and of its hosts."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import shlex
+
+from kvmha.cluster.description import cluster_yaml
+from kvmha.cluster.facts import LIVE, add_description, facts_from_description, facts_from_files
+from kvmha.cluster.facts.from_files import drbd_facts
+from kvmha.cluster.facts.records import definition_path
+from kvmha.cluster.state import constraint_trial, node_facts, own_facts
+from kvmha.cluster.state.cluster_source import read_applied_description, read_text_file
+from kvmha.cluster.state.node_query import PEER_TIMEOUT_S, query_node, read_facts_file
+from kvmha.errors import UserError, cannot_read, no_such
+from kvmha.host import CommandError
+from kvmha.nodes import own_name
+from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.parallel import run_parallel
+from kvmha.record import Record
+from kvmha.remedy import advise
+from kvmha.tools import nut
+from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.drbd.drbd_conf import DrbdConfError
+from kvmha.tools.pacemaker import cib as cib_reader
+from kvmha.tools.pacemaker import cluster_report
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from kvmha.cluster.description.fields import ClusterDescription
+    from kvmha.cluster.facts import Facts
+    from kvmha.host import Host
+    from kvmha.policy.node_facts import NodeFacts
+
+MEASURE_TIMEOUT_S = 600.0
+"""Seconds for a node that measures the speed of its file systems, one after the other."""
+
+
+class CheckSources(Record):
+    """Where the facts of a cluster come from: the running cluster, or else files, or else a description."""
+
+    is_live: bool = False
+    via: str | None = None
+    """The command that reaches another node of the running cluster, with %n for the node's name; else root's ssh."""
+    corosync_conf: str | None = None
+    cib: str | None = None
+    description: str | None = None
+    facts_files: tuple[str, ...] = ()
+    """What ``kvmha cluster facts`` has printed on nodes."""
+
+
+def gather_cluster_facts(
+    host: Host, sources: CheckSources, *, on_query: Callable[[str], object]
+) -> tuple[Facts, tuple[str, ...]]:
+    """Return the facts of a cluster, and why its applied description is ignored, if it is.
+
+    ``on_query`` is called with each other node before that node is asked. Raises UserError, CommandError.
+    """
+    wanted = _read_description(host, sources.description) if sources.description else None
+    nodes = tuple(read_facts_file(host, path) for path in sources.facts_files)
+    try:
+        if sources.is_live:
+            facts = _gather_live_facts(host, sources.via, nodes, on_query)
+        elif wanted is None or sources.corosync_conf or sources.cib:
+            facts = _read_saved_facts(host, sources, nodes)
+        else:
+            return _with_defined_memory(host, facts_from_description(wanted).replace(nodes=nodes)), ()
+    except corosync_conf.CorosyncConfError as error:
+        if sources.cib and not sources.corosync_conf and not sources.is_live:
+            raise UserError(f"{sources.cib}: its corosync.conf: {error}", "give another with --corosync-conf") from None
+        path = sources.corosync_conf or corosync_conf.PATH
+        raise UserError(f"{path}: {error} (corosync -t -c {path} has the details)") from None
+    except DrbdConfError as error:
+        raise UserError(f"DRBD's configuration: {error}", advise("drbdadm dump", "has the details")) from None
+    problems: tuple[str, ...] = ()
+    if wanted is None and facts.cib is not None:
+        wanted, problems = read_applied_description(facts.cib)
+    facts = facts if wanted is None else add_description(facts, wanted)
+    return _with_ups_warnings(host, facts) if sources.is_live else facts, problems
+
+
+def _with_ups_warnings(host: Host, facts: Facts) -> Facts:
+    """Return the facts with what each UPS itself says of its warning."""
+    states = {ups: nut.query_state(host, ups) for ups in facts.ups_warnings_s}
+    told = {ups: state.warning_s for ups, state in states.items() if state is not None and state.warning_s is not None}
+    return facts.replace(ups_warnings_s={**facts.ups_warnings_s, **told})
+
+
+def gather_hosts_facts(
+    host: Host, others: Sequence[str], facts_files: Sequence[str], *, measures: bool, on_query: Callable[[str], object]
+) -> Facts:
+    """Return the facts of this host, of the nodes ``others``, and of hosts in files. Raises UserError.
+
+    ``on_query`` is called with each other node before that node is asked.
+    """
+    cib = None
+    with contextlib.suppress(CommandError):
+        # Without the cluster, this node's copy of the CIB serves as well.
+        cib = cib_reader.query(host)
+    configuration = own_facts.read_configuration(host, None, cib)
+    access = NodeAccess(host, own_name(host, configuration.node_names))
+    for name in others:
+        if name not in configuration.node_names:
+            raise no_such("node", name, configuration.node_names)
+    by_node = {node.node: node for node in (read_facts_file(host, path) for path in facts_files)}
+    by_node[access.here] = own_facts.gather_own_host(host, access.here, configuration, measures=measures)
+    options, timeout = (("--measure",), MEASURE_TIMEOUT_S) if measures else ((), PEER_TIMEOUT_S)
+    for name in others:
+        if name not in by_node:
+            on_query(name)
+            argv = access.argv(name, "kvmha", "cluster", "facts", "--host", "--node", name, *options)
+            by_node[name] = query_node(host, name, argv, timeout=timeout, newer=("--format", "2"))
+    nodes = tuple(by_node.values())
+    return configuration.replace(source=LIVE, nodes=nodes, drbd=drbd_facts(nodes))
+
+
+def _read_description(host: Host, path: str) -> ClusterDescription:
+    return cluster_yaml.parse_complete(host, cluster_yaml.read_text(host, path), path, needs_secrets=False)
+
+
+def _with_defined_memory(host: Host, facts: Facts) -> Facts:
+    """Return the facts with each guest's memory by its definition, where this node can read the definition."""
+    guests = tuple(
+        guest.replace(defined_memory_mib=node_facts.read_definition(host, path).memory_mib) if path else guest
+        for guest in facts.guests
+        for path in [definition_path(guest.resource.params)]
+    )
+    return facts.replace(guests=guests)
+
+
+def _read_saved_facts(host: Host, sources: CheckSources, nodes: tuple[NodeFacts, ...]) -> Facts:
+    # The file is read as it is: what corosync refuses, such as a byte-order mark, is a finding.
+    conf = read_text_file(host, sources.corosync_conf) if sources.corosync_conf else None
+    if conf is not None and not corosync_conf.parse(conf).section("totem").values:
+        raise UserError(f"{sources.corosync_conf}: not a corosync.conf: no totem section")
+    cib = None
+    if sources.cib:
+        saved = cluster_report.read(host, sources.cib)
+        cib = saved.cib
+        conf = conf or saved.conf
+    facts = facts_from_files(conf=conf, cib=cib, nodes=nodes, cib_source=sources.cib or "", now=host.wall_clock())
+    return constraint_trial.with_scheduler(host, facts, cib)
+
+
+def _gather_live_facts(
+    host: Host, via: str | None, from_files: tuple[NodeFacts, ...], on_query: Callable[[str], object]
+) -> Facts:
+    """Return the facts of the running cluster: of this node, of files, and of all other nodes that answer."""
+    try:
+        conf = host.read(corosync_conf.PATH)
+    except OSError as error:
+        raise cannot_read(corosync_conf.PATH, error, "run it as root on a node of the cluster") from error
+    cib = cib_reader.query(host)
+    configuration = own_facts.read_configuration(host, conf, cib)
+    own = own_name(host, configuration.node_names)
+    by_node = {node.node: node for node in from_files}
+    by_node[own] = own_facts.gather_own_node(host, own, configuration)
+    access = NodeAccess(host, own)
+    others = [name for name in configuration.node_names if name not in by_node]
+    for name in others:
+        on_query(name)
+    queries = [functools.partial(_query_other_node, access, name, via) for name in others]
+    # The user's own command may ask for a password.
+    by_node.update(zip(others, [query() for query in queries] if via else run_parallel(*queries)))
+    agents = node_facts.gather_agent_defaults(host, (device.agent for device in configuration.fence_devices))
+    nodes, now = tuple(by_node.values()), host.wall_clock()
+    live = facts_from_files(conf=conf, cib=cib, nodes=nodes, agents=agents, source=LIVE, now=now)
+    own_facts.try_publish(host, own, cib, live)
+    return constraint_trial.with_scheduler(host, live, cib)
+
+
+def _query_other_node(access: NodeAccess, name: str, via: str | None) -> NodeFacts:
+    words = ("kvmha", "cluster", "facts", "--node", name)
+    argv = (*(word.replace("%n", name) for word in shlex.split(via)), *words) if via else access.argv(name, *words)
+    return query_node(access.host, name, argv, newer=("--format", "2"))

@@ -1,0 +1,58 @@
+"""Find the domains that the cluster does not know, and that write to a disk of one of its guests.
+
+Invariant: one path on two nodes counts as one disk only on shared storage, or where the cluster takes it for that too.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+
+from kvmha.host import CommandTimeout
+from kvmha.policy import disk_places
+from kvmha.policy.guest_claims import SAME_DISK, find_conflicts
+from kvmha.policy.run_state import DiskWriter
+from kvmha.storage.disks import find_disks
+from kvmha.storage.exclusive_use import with_aliases
+from kvmha.tools.domain.exclusive_use import disk_claims
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from kvmha.host import Host
+    from kvmha.policy.guest_claims import Claim
+    from kvmha.policy.node_facts import GuestDefinition
+
+STORAGE_S = 2.0
+
+KERNEL_NAME = re.compile(r"/dev/(?!drbd)[^/]+")
+"""Such a device, as /dev/sdb, may be another one on each node."""
+
+
+def read_disk_claims(host: Host, xml: str, *, is_here: bool) -> list[Claim]:
+    """Return the disks of a domain of any node, with the other names that this node has for them."""
+    claims = list(disk_claims(find_disks(host, xml)))
+    try:
+        add = functools.partial(_add_aliases, host, claims, is_here=is_here)
+        return host.call_with_timeout(add, what="storage", timeout=STORAGE_S)
+    except CommandTimeout:
+        return claims
+
+
+def _add_aliases(host: Host, claims: Sequence[Claim], *, is_here: bool) -> list[Claim]:
+    resolved = (claim for claim in claims if is_here or not KERNEL_NAME.fullmatch(claim.keys[0]))
+    return [*claims, *(alias for claim in resolved for alias in with_aliases(host, claim))]
+
+
+def find_writers(
+    guest: GuestDefinition, domain: str, node: str, claims: Sequence[Claim], *, runs_there: bool, is_banned: bool
+) -> Iterator[DiskWriter]:
+    """Yield a domain with these claims once for each disk of a guest that it writes to."""
+    for conflict in find_conflicts({"guest": guest.claims, "domain": claims}):
+        if conflict.code != SAME_DISK or conflict.guest == conflict.other:
+            continue
+        disk = conflict.seen_from("guest").label
+        place = guest.places.get(disk, "") if disk.startswith("/") else disk_places.SHARED
+        if runs_there or place == disk_places.SHARED or not (is_banned or place == disk_places.OWN):
+            yield DiskWriter(domain=domain, node=node, disk=disk)

@@ -1,0 +1,35 @@
+"""The lines of the cluster's log that are about one guest."""
+
+from __future__ import annotations
+
+from kvmha.cluster.state.guest_identity import read_guest_identity
+from kvmha.errors import UserError, no_such
+from kvmha.host import CommandError
+from kvmha.tools.pacemaker import cib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.tools.systemd.cluster_log import LogLine
+
+CLAIMS = "Setting kvmha-claims["
+"""Each node logs each claim of a command as JSON; kvmha tasks tells the same in words."""
+
+
+def select_guest_lines(host: Host, name: str, lines: tuple[LogLine, ...]) -> tuple[LogLine, ...]:
+    """Return the lines about a guest, also those in which libvirt calls it by its own name or UUID. Raises UserError if
+    there are none, and the cluster has no such resource.
+    """
+    names = {name}
+    try:
+        live = cib.parse(cib.query(host))
+        names |= set(filter(None, read_guest_identity(host, live, name)))
+        is_known = live.resource(name) is not None
+    except (CommandError, UserError):
+        # The log is read just because the cluster does not answer.
+        live, is_known = None, True
+    selected = tuple(line for line in lines if line.is_about(names) and CLAIMS not in line.text)
+    if not selected and live is not None and not is_known:
+        guests = (resource.id for resource in live.walk() if resource.agent.endswith(":VirtualDomain"))
+        raise no_such("guest", name, guests)
+    return selected

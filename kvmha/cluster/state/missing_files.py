@@ -1,0 +1,190 @@
+"""What guests need for a start and this node lacks: found here, and told to the other nodes."""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha.cluster.facts.records import definition_path
+from kvmha.cluster.state.secret_files import read_guest_secrets
+from kvmha.firmware.paths import parse_paths
+from kvmha.host import CommandTimeout
+from kvmha.policy import firmware_copies, start_files
+from kvmha.policy.vlan_bridges import find_needed
+from kvmha.storage.disks import POOL_FOLDERS, find_disks
+from kvmha.storage.exclusive_use import read_claims
+from kvmha.storage.image_files import read_named_files
+from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks
+from kvmha.storage.places import read_places
+from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
+from kvmha.tools.domain.disks import Disk, Image
+from kvmha.tools.domain.drives import list_drives
+from kvmha.tools.domain.start_needs import parse_start_needs
+from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
+from kvmha.tools.libvirt.start_objects import StartObjects
+from kvmha.tools.linux import usb_devices
+from kvmha.tools.pacemaker import cib as cib_reader
+from kvmha.tools.pacemaker import consent
+from kvmha.tools.pacemaker.cib import is_true, node_status
+from kvmha.tools.pacemaker.crm_attribute import Attribute
+from kvmha.tools.qemu import qemu_img
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+    from kvmha.cluster.facts import Facts
+    from kvmha.host import Host
+    from kvmha.policy.node_facts import GuestDefinition
+
+URI, LIBVIRT_FOLDER = "qemu:///system", "/run/libvirt"
+
+JUDGE_LIMIT = 20.0
+"""Seconds for libvirt to look at all definitions."""
+
+STORAGE_LIMIT = 5.0
+"""Seconds for all files that guests need; a storage whose server is away never answers."""
+
+CLUSTER_LIMIT = 20.0
+"""Seconds for the cluster to take over the attribute."""
+
+
+def add_missing_files(
+    host: Host, definitions: tuple[GuestDefinition, ...], guests: Mapping[str, Mapping[str, str]],
+    kept: Mapping[str, bytes] | None = None, *, judges: bool = False,
+) -> tuple[GuestDefinition, ...]:  # fmt: skip
+    """Return the definitions with what this node lacks for a start of each; storage that hangs counts as lacking.
+
+    ``guests`` are the parameters of each guest's resource by the path of its definition, ``kept`` the definitions that
+    the cluster keeps. With ``judges`` libvirt is asked whether it takes each, which is too slow for a status.
+    """
+    readable = [each for each in definitions if not each.error]
+    calls = [
+        functools.partial(_check_files, host, each, guests.get(each.path, {}), (kept or {}).get(each.path))
+        for each in readable
+    ]
+    libvirt, checked = connect(host, JUDGE_LIMIT if judges else STORAGE_LIMIT, is_read_only=not judges), {}
+    for each, answer in zip(readable, host.call_in_parallel(calls, what="storage", timeout=STORAGE_LIMIT)):
+        if isinstance(answer, CommandTimeout):
+            checked[each.path] = each.replace(missing=(f"its storage ({answer})",))
+        elif not isinstance(answer, BaseException):
+            checked[each.path] = _check_objects(host, libvirt, *answer, guests.get(each.path, {}), judges=judges)
+    return tuple(checked.get(each.path, each) for each in definitions)
+
+
+def connect(host: Host, limit_s: float, *, is_read_only: bool = False) -> StartObjects:
+    """Return a connection to this node's libvirt for that many seconds in all, made at the first question."""
+    deadline = host.now() + limit_s + STORAGE_LIMIT
+    libvirt = StartObjects(host, URI, lambda: min(max(deadline - host.now(), 0.0), limit_s))
+    libvirt.is_read_only = is_read_only
+    return libvirt
+
+
+def _check_files(
+    host: Host, definition: GuestDefinition, params: Mapping[str, str], kept: bytes | None
+) -> tuple[GuestDefinition, str]:
+    """Return a definition with all that takes a look at storage, and its text."""
+    xml = (kept or host.read_bytes(definition.path)).decode(errors="replace")
+    base = params.get("backingfile", "")
+    # The start makes the image on top of it.
+    made = qemu_img.overlay_path(definition.path) if base else ""
+    others = (params.get("snapshot", ""), *params.get("copyindirs", "").split())
+    return definition.replace(
+        missing=find_missing_files(host, xml, base, *others, made=made),
+        lock_s=guest_lock_s(host, xml, parse_paths(xml).values()),
+        has_endless_locks=has_disk_with_endless_locks(host, xml),
+        media={drive.target: drive.source for drive in list_drives(xml) if drive.source},
+        claims=read_claims(host, xml),
+        places=read_places(host, xml),
+        secrets=read_guest_secrets(host, xml),
+    ), xml
+
+
+def _check_objects(
+    host: Host, libvirt: StartObjects, definition: GuestDefinition, xml: str, params: Mapping[str, str], *, judges: bool
+) -> GuestDefinition:
+    """Return a definition with what libvirt lacks for it. One that does not answer starts no guest."""
+    if params.get("hypervisor", URI) != URI or not host.exists(LIBVIRT_FOLDER):
+        return definition
+    try:
+        missing = (*definition.missing, *find_missing_objects(host, libvirt, xml, params))
+    except LibvirtError as error:
+        return definition.replace(missing=(*definition.missing, f"{start_files.NO_ANSWER} ({error})"))
+    if judges and not missing:
+        try:
+            verdict = libvirt.judge_definition(xml)
+        except LibvirtError as error:
+            # A daemon that dies of this question, or is slow at it, may still start the guest.
+            is_away = type(error) is LibvirtUnreachable
+            return definition.replace(missing=(f"{start_files.NO_ANSWER} ({error})",)) if is_away else definition
+        missing = (f"{start_files.REFUSED} ({verdict.error})",) if verdict.is_certain else ()
+    return definition.replace(missing=missing, is_judged=judges)
+
+
+def find_missing_objects(host: Host, libvirt: StartObjects, xml: str, params: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the pools, volumes, secrets and networks that this node's libvirt lacks. Raises LibvirtError."""
+    needs = parse_start_needs(xml)
+    if not needs.needs_libvirt:
+        return ()
+    # Those with a path are looked for as files.
+    volumes = [image for disk in find_disks(host, xml) for image in disk.images if not image.path]
+    needs = needs.replace(volumes=tuple(image for image in needs.volumes if image in volumes))
+    return libvirt.find_missing(needs, starts_resources=is_true(params.get("start_resources", "false")))
+
+
+def find_missing_files(host: Host, xml: str, base: str = "", *others: str, made: str = "") -> tuple[str, ...]:
+    """Return the files, devices and links that a start from this definition needs and this node lacks.
+
+    ``base`` is the image on top of which the start makes the image ``made``; ``others`` are needed as well.
+    """
+    needs = parse_start_needs(xml)
+    disks = [disk for disk in find_disks(host, xml) if not disk.is_optional and not (made and disk.path == made)]
+    disks += [Disk(image=Image(path=base, image_format="qcow2"))] if base else []
+    files = [*needs.files, *others, *_volume_paths(host, disks)]
+    template = find_attribute(parse_tree(xml), "os/nvram", "template")
+    files += [template] if template and _is_missing(host, parse_nvram(xml)) else []
+    files += [base, *(path for disk in disks for path in read_named_files(host, disk).paths)]
+    missing = [file for file in files if file not in ("", made) and _is_missing(host, file)]
+    links = host.list_names("/sys/class/net") if needs.links else ()
+    missing += [f"bridge {name}" for name in needs.links if links and find_needed(name, links) not in links]
+    missing += usb_devices.find_missing(needs.usb_devices, usb_devices.read(host) if needs.usb_devices else ())
+    return tuple(dict.fromkeys(name.encode(errors="surrogateescape").decode(errors="replace") for name in missing))
+
+
+def _volume_paths(host: Host, disks: Iterable[Disk]) -> Iterator[str]:
+    """Yield the paths of volumes whose pools are active; others may appear once a pool is started."""
+    for image in (image for disk in disks for image in disk.images if image.volume):
+        if host.exists(f"{POOL_FOLDERS[0]}/{image.pool}.xml"):
+            yield image.path
+
+
+def _is_missing(host: Host, path: str) -> bool:
+    """Tell whether there is nothing at a path, as far as this user can see."""
+    try:
+        host.kind(path)
+    except PermissionError:
+        return False
+    except (OSError, ValueError):
+        return True
+    return False
+
+
+def publish_missing_files(host: Host, node: str, cib: str, facts: Facts) -> None:
+    """Write what ``facts`` say of this node into its attribute, unless the live ``cib`` has it. Raises CommandError."""
+    looked_at = {definition.path: definition for own in facts.nodes for definition in own.definitions or ()}
+    guests = [guest for guest in facts.guests if consent.is_own(cib_reader.load(cib).records, guest.id)]
+    paths = {guest.id: definition_path(guest.resource.params) for guest in guests}
+    missing = {
+        # The record of the firmware's copies says that itself, and is never an hour behind.
+        guest.id: tuple(file for file in guest.missing[node] if file != firmware_copies.MISSING)
+        for guest in guests
+        if node in guest.missing
+    }
+    attributes = node_status.transient_attributes(cib_reader.load(cib).root).get(node, {})
+    text = start_files.renew_report(attributes.get(start_files.ATTRIBUTE, ""), missing, now=host.wall_clock())
+    if text:
+        Attribute.named(start_files.ATTRIBUTE).write(host, text, timeout=CLUSTER_LIMIT)
+    times = start_files.format_lock_times(
+        {name: looked_at[path].lock_s for name, path in paths.items() if path in looked_at}
+    )
+    if times != attributes.get(start_files.LOCKS_ATTRIBUTE, ""):
+        Attribute.named(start_files.LOCKS_ATTRIBUTE).write(host, times, timeout=CLUSTER_LIMIT)

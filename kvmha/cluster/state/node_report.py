@@ -1,0 +1,152 @@
+"""A node's facts as the cluster keeps them, so that a status can run the rules of the check without asking the node.
+
+The report is a private attribute: it is not in the CIB, aborts no transition, and goes when the node leaves.
+Invariant: a report that is old, unreadable or of another version says nothing.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import json
+import zlib
+
+from kvmha.cluster.facts.from_files import guest_facts, with_node_settings
+from kvmha.cluster.facts.records import KEPT, definition_path
+from kvmha.host import CommandError
+from kvmha.policy import start_files
+from kvmha.policy.node_facts import FORMATS, NodeFacts, format_node_facts, parse_node_facts
+from kvmha.policy.start_files import CLOCK_AHEAD_S, FRESH_S
+from kvmha.record import Record
+from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.drbd.drbd_conf import DrbdConfError
+from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker.cib import node_status, simulated_events
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+    from kvmha.cluster.facts import Facts
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+    from kvmha.tools.pacemaker.cib import Document, Element
+
+ATTRIBUTE, VERSION = "kvmha-node-facts", 1
+
+TIMEOUT_S = 5.0
+
+MAX_LENGTH = 60_000
+"""Characters of the longest report: half of what Pacemaker's daemons take in one message."""
+
+HOST_MIB = 2048
+"""The memory that is left to a host which has not declared any for its guests; a small one keeps a quarter."""
+
+
+class NodeReport(Record):
+    """A node's facts, and when it has gathered them, in seconds since the epoch."""
+
+    at: float
+    facts: NodeFacts
+
+
+def publish_report(host: Host, node: NodeFacts) -> None:
+    """Leave this node's facts in the cluster, without those that change by themselves. Raises CommandError."""
+    # What a start lacks has a report of its own; claims and needs are those of the reader's definitions.
+    definitions = tuple(each.replace(needs=None, cpu=None, claims=(), missing=()) for each in node.definitions or ())
+    node = node.replace(
+        runtime=None, expected_votes=None, round_trips=(), servers=None, secret_files=None, definitions=definitions
+    )
+    text = _format_report(node, host.wall_clock())
+    if len(text) > MAX_LENGTH:
+        text = _format_report(node.replace(definitions=None, drbd=None), host.wall_clock())
+    attrd_updater.write(host, ATTRIBUTE, text, timeout=TIMEOUT_S)
+
+
+def _format_report(node: NodeFacts, at: float) -> str:
+    text = json.dumps({"version": VERSION, "at": at, "facts": format_node_facts(node, FORMATS[-1])})
+    return base64.b64encode(zlib.compress(text.encode())).decode()
+
+
+def query_reports(host: Host, nodes: Sequence[str]) -> dict[str, NodeReport]:
+    """Return the reports of those nodes that have one."""
+    try:
+        texts = (attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}) if nodes else {}
+    except CommandError:
+        return {}
+    reports = {}
+    for node in nodes:
+        with contextlib.suppress(ValueError, TypeError, KeyError, zlib.error):
+            values = json.loads(zlib.decompress(base64.b64decode(texts[node])))
+            if values["version"] == VERSION and -CLOCK_AHEAD_S <= host.wall_clock() - values["at"] <= FRESH_S:
+                reports[node] = NodeReport(at=values["at"], facts=parse_node_facts(values["facts"]).replace(node=node))
+    return reports
+
+
+def with_reported_memory(snapshot: ClusterSnapshot, reports: Mapping[str, NodeReport]) -> ClusterSnapshot:
+    """Return the cluster in which a node that declares no memory has what it reports, less the host's share."""
+
+    def complete(node: Node) -> Node:
+        total_mib = reports[node.name].facts.memory_mib if node.name in reports else None
+        if node.memory_mib is not None or not total_mib:
+            return node
+        return node.replace(memory_mib=total_mib - min(HOST_MIB, total_mib // 4))
+
+    return snapshot.replace(nodes=tuple(map(complete, snapshot.nodes)))
+
+
+def without_ended_silence(document: Document, answering: Collection[str]) -> Document:
+    """Return a CIB in which the nodes whose libvirt has just answered no longer report that it does not."""
+    attributes = node_status.transient_attributes(document.root)
+    texts = {node: attributes.get(node, {}).get(start_files.ATTRIBUTE, "") for node in answering}
+    changed = {node: new for node, text in texts.items() if (new := start_files.without_silence(text)) != text}
+
+    def edit(root: Element) -> None:
+        for node, text in changed.items():
+            simulated_events.set_transient_attribute(root, node, start_files.ATTRIBUTE, text)
+
+    return document.edited(edit) if changed else document
+
+
+def without_reported_files(facts: Facts) -> Facts:
+    """Return facts without what the nodes have reported of missing files."""
+    facts = facts.replace(missing_by_node={})
+    return facts.replace(guests=guest_facts(facts))
+
+
+def with_reports(host: Host, facts: Facts, reports: dict[str, NodeReport]) -> Facts:
+    """Return the facts of the running cluster with those that its nodes have reported; what was read just now stays."""
+    paths = {definition_path(guest.resource.params) for guest in facts.guests}
+    nodes = {name: _drop_outdated(host, report, paths) for name, report in reports.items()}
+    for own in facts.nodes:
+        # That this user may not read a definition says nothing of the node.
+        read = tuple(each for each in own.definitions or () if each.missing or not each.error)
+        unread = {each.path for each in own.definitions or ()} - {each.path for each in read}
+        reported = nodes.get(own.node, own.replace(definitions=()))
+        rest = (each for each in reported.definitions or () if each.path in unread)
+        running = {each.path: each.running_cpu for each in reported.definitions or () if each.running_cpu}
+        read = tuple(each.replace(running_cpu=running[each.path]) if each.path in running else each for each in read)
+        nodes[own.node] = reported.replace(definitions=(*read, *rest))
+    try:
+        return with_node_settings(facts, tuple(nodes.values()))
+    except DrbdConfError:
+        return with_node_settings(facts, tuple(node.replace(drbd=None) for node in nodes.values()))
+
+
+def _drop_outdated(host: Host, report: NodeReport, paths: set[str]) -> NodeFacts:
+    """Return a node's facts without the digests of files that have been written here since.
+
+    Such a file was most likely written on all nodes, and they report at different times.
+    """
+
+    def is_outdated(path: str) -> bool:
+        try:
+            return path.startswith(KEPT) or host.changed_at(path) > report.at
+        except OSError:
+            return False
+
+    node = report.facts
+    if node.definitions is not None:
+        present = (each for each in node.definitions if each.path in paths)
+        node = node.replace(definitions=tuple(e.replace(digest="") if is_outdated(e.path) else e for e in present))
+    return node.replace(corosync_conf=None) if is_outdated(corosync_conf.PATH) else node

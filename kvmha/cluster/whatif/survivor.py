@@ -1,0 +1,71 @@
+"""Choose the node of a pair that should survive a split, and set the fencing delay for it."""
+
+from __future__ import annotations
+
+from kvmha import decision_journal
+from kvmha.cluster.state import cluster_source
+from kvmha.nodes import own_name
+from kvmha.policy import survivor
+from kvmha.record import Record
+from kvmha.tools.pacemaker import cib as cib_reader
+from kvmha.tools.pacemaker import crm_mon, crm_simulate
+from kvmha.tools.pacemaker.cib import fence_delay
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.cluster.state.cluster_source import ClusterFiles, Source
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.survivor import SurvivorDecision
+    from kvmha.tools.pacemaker.cib import Element
+
+
+class ClusterChanged(Exception):
+    """The cluster has changed since the decision."""
+
+
+class SurvivorPlan(Record):
+    """The decision, with the cluster that it was made for."""
+
+    source: Source
+    snapshot: ClusterSnapshot
+    decision: SurvivorDecision
+
+
+def plan_survivor(host: Host, files: ClusterFiles) -> SurvivorPlan:
+    """Return which node should survive, and which delays that needs. Raises UserError, CommandError."""
+    with crm_simulate.temporary_folder() as folder:
+        source = cluster_source.load(files, host, folder)
+        snapshot = cluster_source.with_live_state(source.read(source.text, ""), source.status)
+    return SurvivorPlan(source=source, snapshot=snapshot, decision=survivor.choose_survivor(snapshot))
+
+
+def is_coordinator(host: Host) -> bool:
+    """Tell whether this node coordinates the cluster; false if the cluster does not answer."""
+    status = crm_mon.query(host, timeout=cluster_source.QUERY_TIMEOUT_S)
+    if status is None:
+        return False
+    here = own_name(host, (node.name for node in status.nodes))
+    return any(node.is_dc and node.name == here for node in status.nodes)
+
+
+def write_delays(host: Host, plan: SurvivorPlan) -> None:
+    """Write the delays. Raises ClusterChanged if the cluster has changed since the decision."""
+    survival, before = plan.decision, cib_reader.load(plan.source.text).root
+
+    def edit(root: Element) -> None:
+        if _membership(root) != _membership(before) or root.get("epoch") != before.get("epoch"):
+            raise ClusterChanged("the cluster has changed meanwhile, and nothing was written (run it again)")
+        fence_delay.set_delays(root, survival.delays)
+
+    cib_reader.apply_edit(host, edit)
+    decision_journal.record(
+        host, "survivor", {"snapshot": plan.snapshot}, survival,
+        subject=f"survivor {survival.choice.node if survival.choice is not None else 'none'}", summary=survival.said,
+    )  # fmt: skip
+
+
+def _membership(root: Element) -> list[dict[str, str]]:
+    """Return the membership of each node: whether it is there, and whether it is expected."""
+    names = ("uname", "in_ccm", "crmd", "join", "expected")
+    return [{name: state.get(name, "") for name in names} for state in root.iterfind("status/node_state")]

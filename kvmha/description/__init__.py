@@ -1,1 +1,0 @@
-"""cluster.yaml: read, validate, and render it."""

@@ -1,0 +1,280 @@
+"""Plan an adoption: what it changes, and what prevents it. Nothing is changed here."""
+
+from __future__ import annotations
+
+import difflib
+
+from kvmha.errors import UserError
+from kvmha.features.adopt import adopt_parameters, adopt_utilization
+from kvmha.ocf.tracing import TRACE_PARAMS
+from kvmha.policy import firmware_copies
+from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
+from kvmha.tools.pacemaker.cib import editor, own_properties
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from kvmha.tools.pacemaker import cib
+    from kvmha.tools.pacemaker.cib import Element
+
+    ParameterNames = Callable[[str], "frozenset[str] | None"]
+
+ADOPTING = "kvmha-adopt"
+"""The meta attribute that marks a resource as being adopted, and the end of that block's id."""
+
+TO_KVMHA, TO_SHELL = "forth", "back"
+
+
+class Swap(Record):
+    """One resource that gets another agent."""
+
+    resource: str
+    old_agent: str
+    new_agent: str
+    old_params: Mapping[str, str]
+    new_params: Mapping[str, str]
+    notes: tuple[str, ...]
+    refusals: tuple[str, ...]
+    monitor: Mapping[str, str] | None
+    is_held: bool
+    """An interrupted adoption has put it into maintenance already."""
+    is_done: bool = False
+    """It has the new agent already: only the rest of an interrupted adoption is left."""
+    around: Mapping[str, str] = {}
+    """What Pacemaker tells the agent about its clone; DRBD's shell agent cannot validate its parameters without."""
+    old_utilization: Mapping[str, str] = {}
+    new_utilization: Mapping[str, str] = {}
+    """Of a guest: the attributes that the shell agent writes, before and after."""
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether it is a guest, which has a QEMU process to keep."""
+        return self.new_agent.endswith(f":{adopt_parameters.GUEST}")
+
+    @property
+    def is_replica(self) -> bool:
+        """Whether it is a replica of the shell agent, whose data have to be in sync."""
+        return self.new_agent.endswith(f":{adopt_parameters.REPLICA}") and not self.is_done
+
+
+class AdoptPlan(Record):
+    """All that an adoption will change; ``direction`` is forth or back."""
+
+    direction: str
+    swaps: tuple[Swap, ...]
+
+    @property
+    def refusals(self) -> tuple[str, ...]:
+        """Everything that prevents it, a message each."""
+        return tuple(f"{swap.resource}: " + refusal for swap in self.swaps for refusal in swap.refusals)
+
+
+def maintenance_id(resource: str) -> str:
+    """Return the id of the block of meta attributes that puts a resource into maintenance."""
+    return f"{resource}-{ADOPTING}"
+
+
+def monitor_id(resource: str) -> str:
+    """Return the id of the monitor that an adoption adds."""
+    return f"{resource}-{ADOPTING}-monitor"
+
+
+def make_plan(
+    live: cib.Cib, names: tuple[str, ...], direction: str, parameter_names: ParameterNames,
+    originals: Mapping[str, tuple[str, Mapping[str, str]]], utilization: Mapping[str, Mapping[str, str]] | None = None,
+) -> AdoptPlan:  # fmt: skip
+    """Return the plan for these resources, or for all that can be adopted if none is named. Raises UserError.
+
+    ``parameter_names`` returns the names of an agent's parameters, None for one that is not installed. ``originals``
+    are agent and parameters that a resource had before an earlier adoption, and ``utilization`` what a guest had of
+    that.
+    """
+    agents = adopt_parameters.KVMHA_AGENTS if direction == TO_KVMHA else adopt_parameters.SHELL_AGENTS
+    in_maintenance = {resource.id for resource in live.primitives() if ADOPTING in resource.meta}
+    chosen = [resource for resource in live.primitives() if resource.agent in agents]
+    if names:
+        _refuse_unknown_resources(live, names, agents)
+        chosen = [resource for resource in live.primitives() if resource.id in names]
+    # What an interrupted run left in maintenance belongs to this run, whatever was asked for.
+    chosen += [resource for resource in live.primitives() if resource.id in in_maintenance and resource not in chosen]
+    swaps = [_plan_swap(live, difference, direction, parameter_names, originals) for difference in chosen]
+    swaps = [_with_utilization(live, swap, direction, parameter_names, utilization or {}) for swap in swaps]
+    return AdoptPlan(direction=direction, swaps=tuple(swap for swap in swaps if not swap.is_done or swap.is_held))
+
+
+def _refuse_unknown_resources(live: cib.Cib, names: tuple[str, ...], agents: Mapping[str, str]) -> None:
+    by_id = {resource.id: resource for resource in live.walk()}
+    for name in names:
+        resource = by_id.get(name)
+        if resource is None:
+            similar = difflib.get_close_matches(name, by_id, n=1)
+            hint = f"did you mean {similar[0]}?" if similar else f"resources: {', '.join(sorted(by_id))}"
+            raise UserError(f"no such resource: {name} ({hint})")
+        if resource.kind != "primitive":
+            members = ", ".join(resource.id for resource in resource.children)
+            raise UserError(f"{name}: cannot adopt a {resource.kind} (name its members: {members})")
+        if resource.agent not in (*agents, *agents.values()):
+            kinds = ", ".join(sorted(agents))
+            raise UserError(f"{name}: cannot adopt the agent {resource.agent or 'of a template'} (agents: {kinds})")
+
+
+def _plan_swap(
+    live: cib.Cib, resource: cib.Resource, direction: str, parameter_names: ParameterNames,
+    originals: Mapping[str, tuple[str, Mapping[str, str]]],
+) -> Swap:  # fmt: skip
+    agents = adopt_parameters.KVMHA_AGENTS if direction == TO_KVMHA else adopt_parameters.SHELL_AGENTS
+    is_done = resource.agent in agents.values()
+    old_agent = dict(zip(agents.values(), agents))[resource.agent] if is_done else resource.agent
+    new_agent = agents[old_agent]
+    translation = adopt_parameters.Translation(params=resource.params)
+    clone = _clone_meta(live, resource)
+    refusals: list[str] = []
+    if parameter_names(new_agent) is None:
+        refusals.append(f"agent not installed on this node: {new_agent}")
+    elif not is_done:
+        translation = _translate(live, resource, direction, parameter_names, originals)
+    if any(field == "params" for field, _block in resource.conditional):
+        refusals.append("parameters with a rule cannot be translated (remove the rule first)")
+    if resource.template:
+        refusals.append(f"made from the template {resource.template} (give it an agent of its own first)")
+    return Swap(
+        resource=resource.id,
+        old_agent=old_agent,
+        new_agent=new_agent,
+        old_params=resource.params,
+        new_params=translation.params,
+        notes=translation.notes,
+        refusals=(*refusals, *translation.refusals),
+        monitor=translation.monitor,
+        is_held=ADOPTING in resource.meta,
+        is_done=is_done,
+        around={} if clone is None else adopt_parameters.clone_parameters(clone, len(live.nodes)),
+    )
+
+
+def _with_utilization(
+    live: cib.Cib, swap: Swap, direction: str, parameter_names: ParameterNames, before: Mapping[str, Mapping[str, str]]
+) -> Swap:
+    """Return a guest's swap with its new utilization, also if an interrupted run has left it behind."""
+    resource = live.resource(swap.resource)
+    if resource is None or not swap.is_guest:
+        return swap
+    if direction == TO_KVMHA:
+        utilization = adopt_utilization.to_kvmha(live, resource, swap.new_params)
+    else:
+        names = parameter_names(swap.new_agent) or frozenset()
+        utilization = adopt_utilization.to_shell(live, resource, swap.new_params, names, before.get(swap.resource))
+    return swap.replace(
+        new_params=utilization.params,
+        notes=(*swap.notes, *utilization.notes),
+        old_utilization=adopt_utilization.autoset_values(resource),
+        new_utilization=utilization.values,
+    )
+
+
+def _translate(
+    live: cib.Cib, resource: cib.Resource, direction: str, parameter_names: ParameterNames,
+    originals: Mapping[str, tuple[str, Mapping[str, str]]],
+) -> adopt_parameters.Translation:  # fmt: skip
+    clone = _clone_meta(live, resource)
+    own_names = parameter_names(adopt_parameters.KVMHA_AGENTS.get(resource.agent, resource.agent)) or frozenset()
+    if direction == TO_KVMHA:
+        return adopt_parameters.to_kvmha(resource.agent, resource.params, own_names, clone=clone)
+    if resource.params.get("definition"):
+        # The file that it had before may be older than the guest's last run.
+        remedy = advise(
+            f"kvmha guest add {resource.id} --config PATH", "writes it to a file on every node first", blanks=["PATH"]
+        )
+        refusal = with_remedy("the cluster keeps its definition", remedy)
+        return adopt_parameters.Translation(params=resource.params, refusals=(refusal,))
+    shell_agent = adopt_parameters.SHELL_AGENTS[resource.agent]
+    # The shell agents trace too, though their metadata does not say so.
+    names = (parameter_names(shell_agent) or frozenset()) | {param.name for param in TRACE_PARAMS}
+    agent, original = originals.get(resource.id, ("", {}))
+    if agent != shell_agent:
+        return adopt_parameters.to_shell(resource.agent, resource.params, names, clone=clone)
+    adopted = adopt_parameters.to_kvmha(agent, original, own_names).params
+    adopted = adopt_utilization.to_kvmha(live, resource, adopted).params
+    restored = adopt_parameters.find_restored(original, adopted, resource.params)
+    return adopt_parameters.to_shell(resource.agent, resource.params, names, clone=clone, restored=restored)
+
+
+def _clone_meta(live: cib.Cib, resource: cib.Resource) -> Mapping[str, str] | None:
+    """Return the meta attributes of the clone around a resource, also around its group; None for none."""
+    parent = live.resource(resource.parent) if resource.parent else None
+    while parent is not None and parent.kind != "clone":
+        parent = live.resource(parent.parent) if parent.parent else None
+    return None if parent is None else parent.meta
+
+
+# ------------------------------------------------------------------ the changes
+
+
+def start_maintenance(root: Element, plan: AdoptPlan) -> None:
+    """Put the resources into maintenance: the cluster then neither monitors nor touches them."""
+    for swap in plan.swaps:
+        primitive = editor.find_element(root, swap.resource)
+        if primitive is not None and editor.find_element(root, maintenance_id(swap.resource)) is None:
+            # The highest score: other settings of maintenance have no effect until the block is gone.
+            values = {"maintenance": "true", ADOPTING: plan.direction}
+            editor.add_block(root, primitive, "meta_attributes", maintenance_id(swap.resource), "INFINITY", values)
+
+
+def replace_agents(root: Element, plan: AdoptPlan) -> None:
+    """Give the resources their new agents, parameters and utilization."""
+    for swap in plan.swaps:
+        _set_agent(root, swap.resource, swap.new_agent, swap.new_params, swap.monitor)
+        _set_utilization(root, swap, swap.new_utilization)
+        if plan.direction == TO_SHELL:
+            # The shell agent makes no copies, so the record would name an outdated one as the newest.
+            own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(swap.resource))
+
+
+def restore_agents(root: Element, plan: AdoptPlan) -> None:
+    """Give the resources back what they had when the plan was made; one that was adopted before stays adopted."""
+    for swap in plan.swaps:
+        if swap.is_done:
+            _set_agent(root, swap.resource, swap.new_agent, swap.new_params, None)
+        else:
+            _set_agent(root, swap.resource, swap.old_agent, swap.old_params, None)
+        _set_utilization(root, swap, swap.new_utilization if swap.is_done else swap.old_utilization)
+
+
+def _set_utilization(root: Element, swap: Swap, utilization: Mapping[str, str]) -> None:
+    """Set these utilization attributes of a guest, and remove the others that the shell agent writes."""
+    primitive = editor.find_element(root, swap.resource)
+    if primitive is None or not swap.is_guest:
+        return
+    for name in adopt_utilization.AUTOSET_PARAMETERS:
+        editor.set_value(root, primitive, "utilization", name, utilization.get(name))
+
+
+def _set_agent(
+    root: Element, resource: str, agent: str, params: Mapping[str, str], monitor: Mapping[str, str] | None
+) -> None:
+    primitive = editor.find_element(root, resource)
+    if primitive is None:
+        return
+    editor.set_agent(primitive, agent)
+    blocks = primitive.iterchildren("instance_attributes")
+    old_names = [pair.get("name", "") for block in blocks for pair in block.iterchildren("nvpair")]
+    for name in old_names:
+        if name not in params:
+            editor.set_value(root, primitive, "instance_attributes", name, None)
+    for name, value in params.items():
+        editor.set_value(root, primitive, "instance_attributes", name, value)
+    added_monitor = editor.find_element(root, monitor_id(resource))
+    if added_monitor is not None and not agent.startswith("ocf:kvmha:"):
+        editor.remove(added_monitor)
+    if monitor is not None and added_monitor is None:
+        editor.add_operation(root, primitive, monitor_id(resource), dict(monitor))
+
+
+def end_maintenance(root: Element, plan: AdoptPlan) -> None:
+    """End the maintenance of the resources."""
+    for swap in plan.swaps:
+        block = editor.find_element(root, maintenance_id(swap.resource))
+        if block is not None:
+            editor.remove(block)

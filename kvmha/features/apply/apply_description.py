@@ -1,0 +1,255 @@
+"""Apply a cluster.yaml: make the plan, refuse it or admit it, and carry it out."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+
+from kvmha import decision_journal
+from kvmha.actions.admission import conflicts, definition, limits, node_objections, room_check, safety, same_things
+from kvmha.actions.admission.author import find_author
+from kvmha.actions.command_frame.frame import operate
+from kvmha.cluster import check, facts
+from kvmha.cluster.description import cluster_yaml, pool_resources
+from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state import stopped_resources
+from kvmha.errors import UserError
+from kvmha.features.apply import apply_plan, apply_steps, conversion, drbd_ties
+from kvmha.features.apply.described_definitions import read_definitions
+from kvmha.host import CommandError
+from kvmha.nodes import own_name
+from kvmha.policy.claims import CHANGE, CONTROL
+from kvmha.record import Record
+from kvmha.remedy import advise, join, with_remedy
+from kvmha.tools import drbd
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import definition_changes, pool_disks
+from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
+from kvmha.tools.pacemaker.cib.difference import CHANGE as CHANGED
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+
+    from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
+    from kvmha.host import Host
+    from kvmha.policy.stopped_resources import StoppedResource
+    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+
+
+class ApplyOptions(Record):
+    """What the administrator permits, and where the lines go."""
+
+    progress: Callable[[str], None]
+    warn: Callable[[str], None]
+    overwrite: tuple[str, ...] = ()
+    allows_restart: bool = False
+    is_overridden: bool = False
+    """Objections of the nodes, and a lack of room, stop nothing."""
+    overrides_check: bool = False
+    """Errors of kvmha cluster check, another DRBD, and fence devices that do not work stop nothing."""
+    is_dry_run: bool = False
+
+
+class Applied(Record):
+    """What an apply has left undone."""
+
+    manual_steps: tuple[str, ...]
+    stopped: tuple[StoppedResource, ...]
+    """What should run and does not."""
+
+
+def plan_description(host: Host, path: str, overwrite: Iterable[str]) -> tuple[WantedCluster, ApplyPlan]:
+    """Return what the cluster.yaml at a path asks for, and how to get there. Raises UserError, CommandError."""
+    wanted = read_wanted(host, path)
+    return wanted, plan_wanted(host, wanted, overwrite)
+
+
+def read_wanted(host: Host, path: str) -> WantedCluster:
+    """Return what the cluster.yaml at a path asks for. Raises UserError, CommandError."""
+    text = cluster_yaml.read_text(host, path)
+    described = cluster_yaml.parse_complete(host, text, path)
+    definitions = read_definitions(host, described, path, find_author(host))
+    live, still_open = apply_plan.read_live_cib(host) if described.guests else None, set[str]()
+    if live is not None:
+        described, still_open = drbd_ties.keep_open_disks(host, described, cib.parse(live))
+    wanted = apply_plan.render_wanted(described)
+    return wanted.replace(text=text, definitions=definitions, still_open=tuple(sorted(still_open)))
+
+
+def plan_wanted(host: Host, wanted: WantedCluster, overwrite: Iterable[str]) -> ApplyPlan:
+    """Return how the cluster of this node gets to what is wanted. Raises UserError, CommandError."""
+    predict = functools.partial(stopped_resources.predict_stopped, host)
+    plan = apply_plan.make_plan(host, wanted, tuple(overwrite), predict)
+    if plan.is_there and not wanted.description.pools:
+        # Their DRBD resources would be taken from below running guests.
+        for error in pool_resources.lost_pool_errors((), pool_disks.read(cib.parse(plan.before)).values()):
+            raise UserError(f"pools: {error}")
+    return plan
+
+
+def list_check_errors(wanted: WantedCluster) -> list[str]:
+    """Return the errors that kvmha cluster check finds in a description."""
+    findings = check.check(facts.facts_from_description(wanted.description)).errors
+    return [f"{finding.rule}: {finding.message}" for finding in findings]
+
+
+def refuse_check_errors(wanted: WantedCluster, options: ApplyOptions) -> list[str]:
+    """Return the errors of the check that are overridden. Raises UserError for those that are not."""
+    errors = list_check_errors(wanted)
+    if errors and not options.overrides_check:
+        remedy = "correct the description, or continue with --override-check"
+        raise UserError(join("\n", (*errors, f"nothing was changed ({remedy})")))
+    return errors
+
+
+def find_refusal(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOptions) -> str:
+    """Return why a plan is refused, or nothing; what is overridden for a plan that goes on is logged.
+
+    Raises UserError for errors of the check, and outside of a dry run for what no option overrides.
+    """
+    errors = refuse_check_errors(wanted, options)
+    reason = _missing_definitions(wanted, plan) or apply_steps.why_refused(plan, allows_restart=options.allows_restart)
+    reason = reason or ("" if options.overrides_check else _find_other_drbd(host, wanted))
+    try:
+        if plan.converts:
+            conversion.convert(host, wanted.description, options.progress, is_dry_run=True)
+        with _claim_guests(host, plan, is_dry_run=True):
+            reason = _admit(host, wanted, plan, options, reason)
+        if not reason and wanted.definitions and plan.is_there:
+            safety.refuse_too_large(host, cib.parse(plan.before), plan.result)
+    except UserError as error:
+        if not options.is_dry_run:
+            raise
+        return str(error)
+    if not reason and not options.is_dry_run:
+        _log_overridden("cluster apply --override-check", errors)
+    return reason
+
+
+def _admit(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOptions, reason: str) -> str:
+    """Return a reason to refuse, with what the nodes lack and who would lose its room unless that is overridden."""
+    lacks = () if reason else tuple(_find_node_objections(host, wanted, plan, options.warn))
+    if lacks and not options.is_overridden:
+        reason = "\n".join((*lacks, "--override applies it anyway"))
+    # Only a plan that is carried out counts as overridden.
+    goes_on = options.is_overridden and not options.is_dry_run and not reason
+    objections: tuple[str, ...] = ()
+    if plan.is_there and not plan.refused and plan.comparison.to_do():
+        change = room_check.ConfigurationChange(
+            before=plan.before, after=plan.result, subject=f"cluster apply {wanted.description.cluster}",
+            is_overridden=goes_on, is_dry_run=options.is_dry_run,
+        )  # fmt: skip
+        objections = room_check.find_objections(host, change)
+    if goes_on:
+        _log_overridden("cluster apply --override", [*lacks, *objections])
+    elif objections and not options.is_overridden:
+        reason = "; ".join((*([reason] if reason else []), *objections, "--override applies it anyway"))
+    return reason
+
+
+def carry_out(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOptions) -> Applied:
+    """Carry out a plan that is not refused, and wait until the cluster is idle. Raises ApplyError."""
+    run = apply_steps.ApplyRun(
+        host, wanted, options.progress, overwrite=options.overwrite, allows_restart=options.allows_restart,
+        overrides_check=options.overrides_check,
+        predict_stranded=functools.partial(stopped_resources.predict_stopped, host),
+    )  # fmt: skip
+    with _claim_guests(host, plan):
+        manual_steps = run.run(plan)
+    return Applied(manual_steps=manual_steps, stopped=_wait_for_start(host, wanted, options.progress))
+
+
+@contextlib.contextmanager
+def _claim_guests(host: Host, plan: ApplyPlan, *, is_dry_run: bool = False) -> Iterator[None]:
+    """Claim the guests that a plan changes, makes or removes. Raises UserError."""
+    own = [each for each in plan.comparison.to_do() if each.item.fields.get("agent") in GUEST_AGENTS]
+    changed, others = ([each.item.id for each in own if (each.act == CHANGED) == is_so] for is_so in (True, False))
+    claim = functools.partial(operate, host, "cluster apply", is_dry_run=is_dry_run)
+    with claim(*changed, kind=CONTROL), claim(*others, kind=CHANGE):
+        yield
+
+
+def _find_other_drbd(host: Host, wanted: WantedCluster) -> str:
+    """Return a message if this node's kernel has another DRBD than the description says."""
+    described = wanted.description.replication.version
+    module = drbd.module_version(host) if wanted.description.uses_drbd else ""
+    if not module or module.startswith(f"{described}."):
+        return ""
+    return (
+        f"replication.version: {described}, and the kernel has DRBD {module} (correct it, or install the other module)"
+    )
+
+
+def _wait_for_start(host: Host, wanted: WantedCluster, progress: Callable[[str], None]) -> tuple[StoppedResource, ...]:
+    """Wait until the cluster is idle, and return what should run and does not. Raises ApplyError."""
+    progress("waiting for all resources to start")
+    try:
+        return stopped_resources.wait_for_stopped(
+            host, timeout=apply_steps.IDLE_TIMEOUT_S * wanted.description.timing.patience
+        )
+    except CommandError as error:
+        problem = f"the configuration is applied, but the cluster does not become idle: {error}"
+        raise apply_steps.ApplyError(with_remedy(problem, "see " + advise("kvmha status"))) from None
+
+
+def _missing_definitions(wanted: WantedCluster, plan: ApplyPlan) -> str | None:
+    """Return why no guest may be made without a definition, or None."""
+    stored = _definitions_after(wanted, plan)
+    guests = definition_changes.find_newly_kept(plan.comparison.to_do())
+    missing = [guest.id for guest in guests if definition_changes.kept_domain(guest) not in stored]
+    remedy = advise("kvmha guest add FILE", blanks=["FILE"]) + ", or the field definition in cluster.yaml"
+    return (
+        with_remedy(f"{', '.join(missing)}: the cluster has no definition to start from", remedy) if missing else None
+    )
+
+
+def _definitions_after(wanted: WantedCluster, plan: ApplyPlan) -> Mapping[str, StoredDefinition]:
+    return definition_changes.read(cib.parse(plan.result)) if plan.result else wanted.definitions
+
+
+def _find_node_objections(
+    host: Host, wanted: WantedCluster, plan: ApplyPlan, warn: Callable[[str], None]
+) -> Iterator[str]:
+    """Yield what speaks against the guests that get a definition from the cluster, as for ``kvmha guest add``.
+
+    Raises UserError for what --override does not cover.
+    """
+    guests = definition_changes.find_changed(plan.comparison.to_do())
+    if plan.comparison.to_do():
+        yield from conflicts.find_objections(host, plan.before, plan.result or _first_cib(wanted), warn=warn)
+    if plan.is_there and plan.result and any(guest.options for guest in wanted.description.guests):
+        before, after = cib.parse(plan.before), cib.parse(plan.result)
+        yield from safety.find_refused_options(host, wanted.description.guests, before, after)
+    if not guests:
+        return
+    allowed = {guest.name: guest.nodes for guest in wanted.description.guests}
+    if plan.is_there:
+        status = safety.query_status(host)
+        here, online = safety.own_node(host, status), safety.list_online(status)
+    else:
+        online = tuple(node.name for node in wanted.description.nodes)
+        here = own_name(host, online)
+    stored, unreachable = _definitions_after(wanted, plan), set[str]()
+    for guest in guests:
+        new = definition.parse(stored[definition_changes.kept_domain(guest)].xml, guest.id)
+        params = {name.partition(".")[2]: value for name, value in guest.fields.items() if name.startswith("params.")}
+        nodes = [node for node in online if node in (allowed.get(guest.id) or online)]
+        yield from node_objections.find_objections(
+            host, guest.id, new, params, here=here, nodes=nodes, unreachable=unreachable, warn=warn
+        )
+        result = plan.result or _first_cib(wanted)
+        yield from same_things.find_objections(host, guest.id, new.xml, result, here=here, online=online)
+        for limit in limits.find_limits(host, new.xml):
+            warn(f"{guest.id}: {limit}")
+
+
+def _first_cib(wanted: WantedCluster) -> str:
+    """Return the configuration of a cluster that is still to be set up, with its definitions."""
+    return wanted.document.edited(lambda root: cib_definitions.write(root, wanted.definitions)).text
+
+
+def _log_overridden(option: str, objections: Iterable[str]) -> None:
+    """Write each objection that was overridden into the system's log."""
+    for objection in objections:
+        decision_journal.log_warning(f"{option}, despite: {objection}")

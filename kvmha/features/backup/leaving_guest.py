@@ -1,0 +1,129 @@
+"""A guest that leaves its site is shut down for its last backup, and its QEMU stays, paused, with all its bitmaps.
+
+So the last backup reads only what has changed, whatever the disks are. A file notes the process and how many requests
+its disks have had: a machine that was reset cannot write before it has read, so the same number proves the same disks.
+"""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.actions.guest_data.freeze import has_agent
+from kvmha.actions.guest_data.guest_view import ViewError
+from kvmha.errors import UserError
+from kvmha.interruption import Undisturbed
+from kvmha.ocf import state_file
+from kvmha.policy.guest_state import AWAKE, SHUT_DOWN_FILE
+from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.libvirt.kept_shutdown import KeptShutdown
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.actions.command_frame.progress import Say
+    from kvmha.host import Host
+    from kvmha.policy.guest import GuestIdentity
+
+BUTTON_INTERVAL = 5.0
+"""Seconds between two presses of the power button: a guest in its early boot misses the first."""
+
+CALL_LIMIT = 120.0
+
+SHUTTING_DOWN = "shutting down (for"
+"""With this line the outage of a switch begins, as the standby tells it."""
+
+
+class LeavingGuest:
+    """A guest that runs on this machine. Methods raise LibvirtError."""
+
+    def __init__(self, host: Host, name: str, identity: GuestIdentity, uri: str) -> None:
+        self._host, self._name, self._identity = host, name, identity
+        self._libvirt = KeptShutdown(host, uri, lambda: CALL_LIMIT)
+
+    def refuse_asleep(self) -> None:
+        """Raise UserError if the guest cannot react to its power button, unless it was paused here."""
+        state = qemu_process.read_status(self._host, self._identity)
+        if state is not None and state.state not in AWAKE and not self._read_note():
+            remedy = f"virsh {'dompmwakeup' if state.state == 'pmsuspended' else 'resume'} {self._identity.name}"
+            raise UserError(
+                f"{self._name}: is {state.state} ({state.reason}), so it cannot shut down (first run {remedy})"
+            )
+
+    @contextlib.contextmanager
+    def shut_down(self, timeout_s: float, say: Say, *, asks_agent: bool = True) -> Iterator[None]:
+        """Shut the guest down, unless a killed command has; it boots again if the body fails. Raises ViewError."""
+        try:
+            if not self.is_shut_down():
+                say(f"{self._name}: {SHUTTING_DOWN} {timeout_s:.0f} s at most)")
+                self._shut_down(timeout_s, asks_agent)
+            yield
+        except BaseException:
+            with Undisturbed(), contextlib.suppress(LibvirtError):
+                self.resume()
+            raise
+
+    def _shut_down(self, timeout_s: float, asks_agent: bool) -> None:
+        host, libvirt, identity = self._host, self._libvirt, self._identity
+        self.refuse_asleep()
+        # A killed command may have left it paused, without proof that it was shut down.
+        self.resume()
+        number, deadline = libvirt.number(identity), host.now() + timeout_s
+        # From here on a pause is ours.
+        self._note(requests="")
+        with libvirt.pausing_after_shutdown(identity) as is_paused_within:
+            libvirt.press_button_to_reboot(identity)
+            if asks_agent and has_agent(libvirt, identity):
+                libvirt.request_power_down(identity)
+            while not is_paused_within(min(BUTTON_INTERVAL, max(deadline - host.now(), 0.0))):
+                if libvirt.number(identity) != number:
+                    raise ViewError(self._name, "was stopped or moved during its shutdown (run the command again)")
+                if host.now() >= deadline:
+                    remedy = "it runs on, and boots again if it shuts down later; stop it, and run the command again"
+                    raise ViewError(self._name, f"has not shut down within {timeout_s:.0f} s ({remedy})")
+                libvirt.press_button_to_reboot(identity)
+            self._note(requests=self._count_requests())
+
+    def _note(self, *, requests: str) -> None:
+        state = qemu_process.read_status(self._host, self._identity)
+        values = {"pid": str(state.pid if state is not None else 0), "requests": requests}
+        state_file.write(self._host, SHUT_DOWN_FILE, self._name, values)
+
+    def _count_requests(self) -> str:
+        counters = self._libvirt.counters(self._identity)
+        if counters is None:
+            raise LibvirtError(f"reports no I/O counters for {self._identity.label}")
+        return str(counters.requests)
+
+    def _read_note(self) -> dict[str, str]:
+        """Return the file's values if the process that it names is paused; else nothing."""
+        state = qemu_process.read_status(self._host, self._identity)
+        noted = state_file.read(self._host, SHUT_DOWN_FILE, self._name)
+        is_paused = state is not None and (state.state, state.reason) == ("paused", "user")
+        return noted if state is not None and is_paused and noted.get("pid") == str(state.pid) else {}
+
+    def is_shut_down(self) -> bool:
+        """Tell whether the guest is paused after its shutdown, and has not touched its disks since."""
+        requests = self._read_note().get("requests")
+        return requests is not None and requests == self._count_requests()
+
+    def require_shut_down(self) -> None:
+        """Raise ViewError unless ``is_shut_down``."""
+        if not self.is_shut_down():
+            raise ViewError(self._name, "was resumed, moved or stopped during its final backup (run the command again)")
+
+    def is_awake(self) -> bool:
+        """Tell whether the guest's processors run on this machine, without asking libvirt."""
+        state = qemu_process.read_status(self._host, self._identity)
+        return state is not None and state.state in AWAKE
+
+    def resume(self) -> None:
+        """Have the guest boot, if it is paused after its shutdown."""
+        if self._read_note():
+            self._libvirt.resume(self._identity)
+        self.forget()
+
+    def forget(self) -> None:
+        """Remove the file."""
+        state_file.remove(self._host, SHUT_DOWN_FILE, self._name)

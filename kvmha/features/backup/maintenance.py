@@ -1,0 +1,248 @@
+"""Copy the backups to the second repository; verify both, and remove from both what is not to be kept."""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.actions.backup_store import cluster_records, repository, store
+from kvmha.actions.backup_store.catalog import TAGS, Catalog
+from kvmha.actions.backup_store.repository import open_repository
+from kvmha.actions.command_frame.frame import operate
+from kvmha.cluster.state import cluster_source
+from kvmha.errors import UserError
+from kvmha.features.backup import node_work, removal, schedule
+from kvmha.host import CommandError
+from kvmha.nodes import lock, own_name
+from kvmha.policy import backup_upkeep
+from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
+from kvmha.record import Record
+from kvmha.tools.restic import RepositoryDamagedError, RepositoryMissingError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from kvmha.actions.command_frame.progress import Say
+    from kvmha.host import Host
+    from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
+    from kvmha.policy.stored_backups import Backup
+    from kvmha.tools.restic import Restic
+
+LOCK = "/run/kvmha/backup-upkeep.lock"
+
+LOOK_INTERVAL_S = 300.0
+"""How often backups that are due are made during a copy or a verification, as kvmha-backup.timer would."""
+
+TASK_WORDS = {
+    COPY: "get copies of new backups",
+    **dict.fromkeys((VERIFY, VERIFY_OFFSITE), "be verified"),
+    **dict.fromkeys((PRUNE, PRUNE_OFFSITE), "have its old backups removed"),
+}
+
+
+class MaintenanceProblem(Record):
+    """What went wrong with a repository."""
+
+    address: str
+    message: str
+    is_damage: bool = False
+    is_alert_due: bool = False
+    """It is damaged, and was not before."""
+
+    @property
+    def problem(self) -> str:
+        """The problem, for people."""
+        return "damaged: " * self.is_damage + self.message
+
+    @property
+    def sentence(self) -> str:
+        """The repository and its problem."""
+        return f"{self.address}: {self.problem}"
+
+
+class Maintenance:
+    """The maintenance of a cluster's repositories; a single machine overrides where its records are.
+
+    Methods raise UserError, CommandError.
+    """
+
+    def __init__(self, host: Host) -> None:
+        self.host = host
+
+    def read(self) -> ClusterBackups | None:
+        """Return what is known of the backups now; None if none are set up."""
+        return cluster_records.read(self.host)
+
+    def record(self, **fields: object) -> None:
+        """Change these fields of the maintenance's record."""
+        cluster_records.record_maintenance(self.host, **fields)
+
+    def choose_task(self, due: Sequence[str]) -> str:
+        """Return the first of these tasks that is this node's; nothing if none is."""
+        snapshot, here = cluster_source.gather_live_snapshot(self.host), own_name(self.host)
+        return next((task for task in due if backup_upkeep.choose_node(snapshot, task) == here), "")
+
+    def create_repository(self, restic: Restic, like: Restic) -> None:
+        """Make the second repository."""
+        repository.create(self.host, restic, like=like)
+
+    def plan(self) -> Iterator[tuple[str, str]]:
+        """Yield the repository and the words of each task that is due here; change nothing."""
+        for known, task in self._find_tasks():
+            yield _find_address(known, task), f"would {TASK_WORDS[task]}"
+
+    def run(self, watch: Callable[[], None] = lambda: None) -> Iterator[MaintenanceProblem]:
+        """Do the tasks that are due here, and yield what goes wrong."""
+        known, failures = None, []
+        for known, task in self._find_tasks():
+            is_offsite, begun = task not in (VERIFY, PRUNE), self.host.wall_clock()
+            try:
+                if task in (VERIFY, VERIFY_OFFSITE):
+                    yield from self.verify(known, is_offsite=is_offsite, is_whole=False, watch=watch)
+                    continue
+                if task == COPY:
+                    self._copy_offsite(known, watch)
+                else:
+                    self._remove_old(known, is_offsite=is_offsite)
+                self.record(**{task: begun})
+            except (CommandError, UserError, OSError) as error:
+                failures.append(f"{_find_address(known, task)}: {error}")
+                yield MaintenanceProblem(address=_find_address(known, task), message=str(error))
+        if failures or (known is not None and known.upkeep.failure):
+            self.record(failed_at=self.host.wall_clock() if failures else 0.0, failure="; ".join(failures))
+
+    def _find_tasks(self) -> Iterator[tuple[ClusterBackups, str]]:
+        """Yield each due task once. One may take hours, and what it finds decides about the next."""
+        tried: set[str] = set()
+        while known := self.read():
+            now = self.host.wall_clock()
+            due = backup_upkeep.list_due_tasks(known, now=now, utc_offset_s=schedule.local_offset_s(now))
+            left = [task for task in due if task not in tried]
+            if not (task := self.choose_task(left) if left else ""):
+                return
+            tried.add(task)
+            yield known, task
+
+    def verify(
+        self, known: ClusterBackups, *, is_offsite: bool, is_whole: bool, watch: Callable[[], object] = lambda: None
+    ) -> Iterator[MaintenanceProblem]:
+        """Read a repository's data, or the part that is next; record what came of it, and yield damage."""
+        restic, prefix = open_repository(self.host, known.settings, is_offsite=is_offsite), "offsite_" * is_offsite
+        parts, damage = getattr(known.upkeep, f"{prefix}verified_parts"), ""
+        was_damaged = bool(getattr(known.upkeep, f"{prefix}damage"))
+        # Only all of it tells that it was repaired.
+        part = (1, 1) if is_whole or was_damaged else (int(parts) % PARTS + 1, PARTS)
+        try:
+            restic.verify(*part, watch=watch)
+        except RepositoryDamagedError as error:
+            damage = str(error)
+        fields = {"verified_at": self.host.wall_clock(), "verified_parts": parts + (not damage), "damage": damage}
+        self.record(**{prefix + name: value for name, value in fields.items()})
+        if damage:
+            yield MaintenanceProblem(
+                address=restic.repository, message=damage, is_damage=True, is_alert_due=not was_damaged
+            )
+
+    def _remove_old(self, known: ClusterBackups, *, is_offsite: bool) -> None:
+        restic = open_repository(self.host, known.settings, is_offsite=is_offsite)
+        with node_work.only_work(self.host, "the removal of old backups"):
+            catalog = Catalog(self.host, restic)
+            # After the catalog: a backup that replaces a replica's is then the newest, or named.
+            guests, pulled = list_own_guests(self.host, catalog, known), (self.read() or known).pulled
+            old = removal.choose_all_old(self.host, catalog, known.settings, guests, pulled)
+            removal.remove_old(restic, catalog, old)
+
+    def _copy_offsite(self, known: ClusterBackups, watch: Callable[[], object]) -> None:
+        """Copy what the second repository lacks; it is made for the first copy, and never again."""
+        source, offsite = (open_repository(self.host, known.settings, is_offsite=is_it) for is_it in (False, True))
+        try:
+            copy_backups(source, offsite, watch)
+        except RepositoryMissingError:
+            if known.upkeep.copied_at:
+                raise
+            self.create_repository(offsite, source)
+            copy_backups(source, offsite, watch)
+
+
+def _find_address(known: ClusterBackups, task: str) -> str:
+    return known.settings.repository if task in (VERIFY, PRUNE) else known.settings.offsite
+
+
+def maintain_repositories(host: Host, meanwhile: Callable[[], object] = lambda: None) -> tuple[MaintenanceProblem, ...]:
+    """Do what is due if it is this node's turn. Raises UserError, CommandError.
+
+    ``meanwhile`` is called every few minutes while backups can be made.
+    """
+    with lock.try_to_hold(host, LOCK) as is_free:
+        return tuple(Maintenance(host).run(_every(host, LOOK_INTERVAL_S, meanwhile))) if is_free else ()
+
+
+def describe_due_tasks(host: Host) -> list[str]:
+    """Return a line for each task that ``maintain_repositories`` would do now; change nothing."""
+    with lock.try_to_hold(host, LOCK) as is_free:
+        tasks = Maintenance(host).plan() if is_free else ()
+    return [f"{address}: {words}" for address, words in tasks]
+
+
+def _every(host: Host, interval_s: float, call: Callable[[], object]) -> Callable[[], None]:
+    """Return a function that makes a call if the last one is that long ago."""
+    last = host.now()
+
+    def watch() -> None:
+        nonlocal last
+        if host.now() - last >= interval_s:
+            # A cluster that does not answer for a moment does not end a long copy.
+            with contextlib.suppress(CommandError, UserError):
+                call()
+            last = host.now()
+
+    return watch
+
+
+def verify_whole(host: Host, say: Say, on_result: Callable[[str, str], None], *, is_dry_run: bool) -> None:
+    """Read all data of each repository; ``on_result`` gets its address and its damage. A dry run only opens it.
+
+    Raises UserError, CommandError.
+    """
+    with operate(host, "backup verify", remedy="the same command reads all again", is_dry_run=is_dry_run) as operation:
+        known = cluster_records.read_known(host)
+        for is_offsite in (False, True) if known.settings.offsite and known.upkeep.copied_at else (False,):
+            restic, damage = open_repository(host, known.settings, is_offsite=is_offsite), ""
+            if operation.proceed(by_transaction=True):
+                say(f"{restic.repository}: reading all data")
+                for problem in Maintenance(host).verify(known, is_offsite=is_offsite, is_whole=True):
+                    damage = problem.message
+                    operation.end(1)
+            else:
+                restic.snapshots()
+            on_result(restic.repository, damage)
+
+
+def prune(host: Host, settings: BackupSettings, known: ClusterBackups | None, *, is_dry_run: bool) -> Sequence[Backup]:
+    """Remove the backups that are not to be kept, and return them: this cluster's, or without ``known`` all guests'.
+
+    Raises UserError, CommandError.
+    """
+    with operate(host, "backup prune", is_dry_run=is_dry_run) as operation:
+        restic = open_repository(host, settings)
+        catalog = Catalog(host, restic)
+        guests = list_own_guests(host, catalog, known) if known else sorted({each.guest for each in catalog.backups})
+        pulled = removal.read_pulled(host, has_cluster=known is not None)
+        old = removal.choose_all_old(host, catalog, settings, guests, pulled)
+        repository.refuse_unwritable(restic)
+        if operation.proceed():
+            removal.remove_old(restic, catalog, old)
+        return old
+
+
+def list_own_guests(host: Host, catalog: Catalog, known: ClusterBackups) -> list[str]:
+    """Return the guests whose backups this cluster has made, or was told to go on from."""
+    recorded = (guest for guest, record in sorted(known.backups.items()) if record.at)
+    return [guest for guest in recorded if repository.find_foreign(host, catalog, known, guest) is None]
+
+
+def copy_backups(restic: Restic, offsite: Restic, watch: Callable[[], object] = lambda: None) -> None:
+    """Copy the backups that the second repository does not have yet. Raises ResticError."""
+    for each in (restic, offsite):
+        store.repair_index(each)
+    offsite.copy_from(restic, tags=TAGS, watch=watch)

@@ -1,0 +1,91 @@
+"""One backup, proof or removal at a time on a node, and the mark that the cluster has while a backup is made."""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.actions.backup_store.cluster_records import CLUSTER_TIMEOUT_S
+from kvmha.errors import UserError
+from kvmha.features.backup import backup_job
+from kvmha.host import CommandError
+from kvmha.nodes import lock, own_name
+from kvmha.policy.backup_records import RUNNING
+from kvmha.remedy import advise
+from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import node_status
+from kvmha.tools.pacemaker.crm_attribute import Attribute
+from kvmha.tools.systemd import timer_rest
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.host import Host
+
+
+LOCK = "/run/kvmha/backup.lock"
+
+
+@contextlib.contextmanager
+def marked_backup(host: Host, guest: str) -> Iterator[None]:
+    """Within ``only_work``, mark that this node backs up a guest. The mark vanishes with the node. Raises CommandError.
+
+    The status reads it, also on older nodes.
+    """
+    mark = Attribute.named(RUNNING + guest)
+    # It is the timer that ends the backup of a process that is killed.
+    timer_rest.end_rest(host, timer_rest.BACKUP)
+    _remove_old_marks(host)
+    mark.write(host, str(int(host.wall_clock())), timeout=CLUSTER_TIMEOUT_S)
+    try:
+        yield
+    finally:
+        # Only a mark has the timer look for a job that libvirt did not end. It removes one that stays, too.
+        with contextlib.suppress(CommandError):
+            backup_job.end_dead_jobs(host)
+            mark.write(host, "", timeout=CLUSTER_TIMEOUT_S)
+
+
+@contextlib.contextmanager
+def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None]:
+    """Keep this node from other work on backups for as long as the context lasts. Raises UserError if there is some."""
+    with lock.try_to_hold(host, LOCK, timeout=wait_s) as is_free:
+        if not is_free:
+            raise UserError(
+                f"{subject}: this node has other backup work",
+                "try again after it",
+                "see " + advise("kvmha backup status"),
+            )
+        yield
+
+
+def is_idle(host: Host) -> bool:
+    """Tell whether this node makes no backup."""
+    with lock.try_to_hold(host, LOCK) as is_free:
+        return is_free
+
+
+def end_dead_work(host: Host) -> bool:
+    """Tell the same, and if so end the backups whose processes died. Raises CommandError."""
+    with lock.try_to_hold(host, LOCK) as is_free:
+        if is_free:
+            _remove_old_marks(host)
+        return is_free
+
+
+def list_marks(host: Host, root: cib.Element) -> list[str]:
+    """Return the names of this node's marks in a CIB."""
+    return [name for name in node_status.transient_attributes(root).get(own_name(host), {}) if name.startswith(RUNNING)]
+
+
+def _remove_old_marks(host: Host) -> None:
+    """End the backups whose processes died, and remove their marks; those stay if libvirt does not answer."""
+    marks = list_marks(host, cib.query_document(host, timeout=CLUSTER_TIMEOUT_S).root)
+    try:
+        if marks:
+            backup_job.end_dead_jobs(host)
+    except LibvirtError:
+        return
+    for name in marks:
+        Attribute.named(name).write(host, "", timeout=CLUSTER_TIMEOUT_S)

@@ -1,0 +1,259 @@
+"""A backup that another node reads from its replica, so that the guest's own node has no work with it.
+
+The guest's node makes a snapshot on all nodes, and has one of the others store it. The snapshot stays until the next
+backup, which reads only what differs from it. Invariant: a snapshot that a backup names has exactly that backup's data.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+
+from kvmha import system_log
+from kvmha.actions.backup_store import cluster_records
+from kvmha.actions.backup_store.catalog import find_backups
+from kvmha.actions.backup_store.store import USUAL, BackupCost, BackupRequest, Preparation, store_view
+from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
+from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent
+from kvmha.actions.guest_data.guest_view import DiskView, GuestView
+from kvmha.actions.guest_data.snapshot_create import SnapshotMaker
+from kvmha.actions.pools import held_disks
+from kvmha.cluster.state import cluster_source
+from kvmha.errors import UserError
+from kvmha.features.backup.backup_job import definition_files
+from kvmha.host import CommandError
+from kvmha.interruption import Undisturbed
+from kvmha.nodes import own_name
+from kvmha.policy import backup_plan
+from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
+from kvmha.policy.stored_backups import Backup
+from kvmha.record import plain
+from kvmha.remedy import advise
+from kvmha.stored_json import from_plain
+from kvmha.tools import drbd
+from kvmha.tools.block import lvm
+from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.libvirt.backup import GuestBackup
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+    from typing import Any
+
+    from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
+    from kvmha.host import Host
+    from kvmha.policy.backup_plan import GuestBackupSettings
+    from kvmha.policy.guest import GuestIdentity
+    from kvmha.tools.restic import Restic
+
+CHECKPOINT = "thin-"
+"""Before the id of a snapshot, as the checkpoint of its backup. ``@NODE`` follows if the other nodes' may differ."""
+
+STORE_COMMAND = ("nice", "-n", "15", "ionice", "--class", "idle", "kvmha", "backup", "run", "--from-snapshot")
+
+STORE_LIMIT_S = 7 * 86_400.0
+
+ANSWERED = ("id", "guest", "uuid", "at", "is_frozen", "checkpoint", "disks")
+ANSWERED_COST = ("bytes_read", "bytes_stored", "seconds")
+"""The fields of backup and cost in the answer: an older node refuses others."""
+
+WATCH_INTERVAL_S, POOL_INTERVAL_S = 1.0, 30.0
+
+
+class InterruptedBackup(Exception):
+    """The cluster needed the node that read a backup for another one; it is made again as soon as it can be."""
+
+
+def back_up_by_peer(
+    host: Host, guest: str, identity: GuestIdentity, uri: str, own: GuestBackupSettings,
+    cluster_files: Callable[[bool], dict[str, bytes]], request: BackupRequest = USUAL, *, is_prepared: bool = False,
+    on_planned: Callable[[], None] = lambda: None,
+) -> tuple[str, Backup, BackupCost] | None:  # fmt: skip
+    """Have another node back up a guest that runs here; return that node and the backup, or None if no node can.
+
+    ``cluster_files`` is told whether the file systems were frozen; ``is_prepared`` says that the repository's index was
+    just checked; ``on_planned`` is called before the first change. Raises InterruptedBackup.
+    """
+    try:
+        libvirt = GuestBackup(host, uri, lambda: thin_replicas.TIMEOUT_S)
+        prepared = _prepare_snapshot(host, libvirt, guest, identity, own)
+        if prepared is None:
+            return None
+        maker, peers = prepared
+        nodes, disks, files = maker.nodes, maker.disks, definition_files(host, libvirt, identity)
+        frozen = FrozenGuest(host, libvirt, identity, uri) if own.freeze and has_agent(libvirt, identity) else None
+        on_planned()
+        at = host.wall_clock()
+        new = maker.create(guest, BACKUP, frozen)
+        with _only_base([nodes[name] for name in new.nodes], guest, new.snapshot.id):
+            reader = _choose_reader(peers, maker)
+            if len(disks) > 1 and not (new.is_identical or new.snapshot.is_frozen):
+                raise UserError("its disks would be backed up at different moments (install the guest agent)")
+            for name in () if new.is_identical else set(new.nodes) - {reader}:
+                snapshot_volumes.remove_by_id(nodes[name], new.snapshot.id)
+            files.update(cluster_files(new.snapshot.is_frozen))
+            order = {
+                "id": new.snapshot.id, "uuid": identity.uuid, "resources": [disk.resource for disk in disks],
+                "files": {name: content.hex() for name, content in files.items()}, "is_identical": new.is_identical,
+                "request": plain(request), "at": at, "is_prepared": is_prepared,
+            }  # fmt: skip
+            return reader, *_store_on(nodes[reader], order, request)
+    except thin_replicas.NotThinError:
+        return None
+    except (CommandError, UserError) as error:
+        text = f"{guest}: the guest's own node makes the backup, as no other node can: {error}"
+        if not held_disks.is_dry_run():
+            system_log.write("kvmha", text, fields={"EVENT": "backup", "GUEST": guest, "NODE": own_name(host)})
+        return None
+
+
+def _prepare_snapshot(
+    host: Host, libvirt: GuestBackup, guest: str, identity: GuestIdentity, own: GuestBackupSettings
+) -> tuple[SnapshotMaker, list[str]] | None:
+    """Return the maker of the snapshot, and the nodes that may read it; None if the guest's node has to read.
+
+    Raises NotThinError, UserError, CommandError.
+    """
+    # A snapshot can fill a pool that could not run full before: only where the administrator wants snapshots.
+    description = cluster_records.read_description(host) if host.exists(drbd.LOADED) else None
+    if description is None or description.snapshots is None:
+        return None
+    definition = libvirt.live_definition(identity) or "<domain/>"
+    disks = thin_replicas.find_disks(host, guest, definition, own.without)
+    if not all(parse_hard_disks(definition)[disk.target].image.is_plain for disk in disks):
+        # The other node would read the volume, below encryption and slices.
+        return None
+    thin_replicas.find_volumes(host, disks)
+    cluster = cluster_source.gather_live_snapshot(host)
+    nodes = thin_replicas.node_hosts(host, cluster)
+    peers = [name for name in nodes if nodes[name] is not host and not backup_plan.node_obstacle(cluster, name)]
+    maker = SnapshotMaker(host, nodes, disks)
+    _choose_reader(peers, maker)
+    return maker, peers
+
+
+def _choose_reader(peers: Sequence[str], maker: SnapshotMaker) -> str:
+    reader = next((name for name in peers if name in maker.origins), None)
+    if reader is None:
+        raise UserError("; ".join(maker.problems) or "no other node has a replica in use")
+    return reader
+
+
+@contextlib.contextmanager
+def _only_base(nodes: Iterable[Host], guest: str, new_id: str) -> Iterator[None]:
+    """Remove the snapshots of older backups if the body succeeds, and the new one if it fails."""
+    is_stored = False
+    try:
+        yield
+        is_stored = True
+    finally:
+        for node in nodes:
+            # The next backup removes what stays.
+            with Undisturbed(), contextlib.suppress(CommandError):
+                by_id = snapshot_volumes.find_snapshots(node, guest)
+                outdated = [by_id[name] for name in by_id if (name != new_id if is_stored else name == new_id)]
+                snapshot_volumes.remove_snapshots(node, (old for old in outdated if old.snapshot.kind == BACKUP))
+
+
+def _store_on(node: Host, order: Mapping[str, object], request: BackupRequest) -> tuple[Backup, BackupCost]:
+    """Run ``store_snapshot`` on another node. Raises InterruptedBackup, CommandError."""
+    output = node.run(*STORE_COMMAND, timeout=STORE_LIMIT_S, given=json.dumps(order)).out
+    try:
+        answer = json.loads(output.strip().rpartition("\n")[2])
+        if "interrupted" in answer:
+            raise InterruptedBackup(answer["interrupted"])
+        if request.is_full and "warning" not in answer:
+            raise CommandError(("kvmha",), "on the other node is too old for a full backup")
+        cost = from_plain(BackupCost, answer["cost"]).replace(warning=answer.get("warning", ""))
+        return from_plain(Backup, answer["backup"]), cost
+    except (KeyError, TypeError, ValueError):
+        raise CommandError(("kvmha",), "on the other node gave no answer (is it the same version?)") from None
+
+
+# --------------------------------------------------------------- on the other node
+
+
+def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Callable[[], object]) -> str:
+    """Store a snapshot of this node as the guest's node orders it, and return the answer for that node.
+
+    ``heartbeat`` is called every second, and raises if that node no longer waits. Raises UserError, CommandError.
+    """
+    by_id = snapshot_volumes.find_snapshots(host)
+    try:
+        order = json.loads(order_text)
+        stored, uuid, resources = by_id[order["id"]], order["uuid"], order["resources"]
+        files = {name: bytes.fromhex(content) for name, content in order["files"].items()}
+        request = from_plain(BackupRequest, order.get("request", {}))
+        suffix = "" if order["is_identical"] else f"@{own_name(host)}"
+    except (AttributeError, KeyError, TypeError, ValueError):
+        raise UserError(
+            "--from-snapshot: standard input does not name a snapshot of this node",
+            "run " + advise("kvmha backup run GUEST", blanks=["GUEST"]),
+        ) from None
+    snapshot = stored.snapshot
+    by_checkpoint = {
+        f"{CHECKPOINT}{name}{end}": older
+        for name, older in by_id.items() if older.snapshot.is_complete for end in ("", f"@{own_name(host)}")
+    }  # fmt: skip
+    backups = reversed(find_backups(restic, snapshot.guest))
+    base = next((backup for backup in backups if backup.checkpoint in by_checkpoint), None)
+    older = by_checkpoint[base.checkpoint].volumes if base is not None else {}
+    view = GuestView(
+        guest=snapshot.guest, uuid=uuid, files=files, frozen=snapshot.is_frozen, base=base.id if base else None,
+        checkpoint=CHECKPOINT + snapshot.id + suffix, disks=tuple(_disk_views(host, stored, older)),
+        at=order.get("at", snapshot.at),
+    )  # fmt: skip
+    prepared = Preparation() if order.get("is_prepared") else None
+    try:
+        with lvm.activated(host, stored.volumes.values()):
+            watch = _Watch(host, stored, resources, heartbeat)
+            backup, cost = store_view(host, restic, view, watch=watch.check, request=request, prepared=prepared)
+    except InterruptedBackup as error:
+        return json.dumps({"interrupted": str(error)})
+    answer = {"backup": _only(plain(backup), ANSWERED), "cost": _only(plain(cost), ANSWERED_COST)}
+    return json.dumps({**answer, "warning": cost.warning})
+
+
+def _only(values: Mapping[str, Any], names: Collection[str]) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if name in names}
+
+
+def _disk_views(host: Host, stored: StoredSnapshot, older: Mapping[str, lvm.ThinVolume]) -> Iterator[DiskView]:
+    # A volume that was made from another one may read from that one where it has no blocks (an external origin).
+    independent = {volume.name for volume in lvm.query_thin_volumes(host) if not volume.origin}
+    for target, volume in sorted(stored.volumes.items()):
+        size = stored.snapshot.disks[target]
+        has_base = target in older and older[target].origin == volume.origin
+        delta = lvm.query_delta(host, older[target] if has_base else volume, volume, size)
+        yield DiskView(
+            target=target, size=size, source=volume.device, changed=delta.changed if delta and has_base else None,
+            zeros=delta.unmapped if delta and volume.origin in independent else (),
+        )  # fmt: skip
+
+
+class _Watch:
+    """Ends the backup when the cluster needs this node, or a pool needs the room."""
+
+    def __init__(
+        self, host: Host, stored: StoredSnapshot, resources: Collection[str], heartbeat: Callable[[], object]
+    ) -> None:
+        self._host, self._resources, self._heartbeat = host, set(resources), heartbeat
+        self._guest, self._pools = stored.snapshot.guest, {volume.pool.name for volume in stored.volumes.values()}
+        self._next_check, self._next_pool_check = 0.0, host.now() + POOL_INTERVAL_S
+
+    def check(self) -> None:
+        """Raise InterruptedBackup, or UserError for a pool."""
+        now = self._host.now()
+        if now < self._next_check:
+            return
+        self._next_check = now + WATCH_INTERVAL_S
+        self._heartbeat()
+        replicas = drbd.replicas(self._host, timeout=thin_replicas.TIMEOUT_S)
+        if not self._resources <= {replica.resource for replica in replicas if not replica.is_promoted}:
+            reason = f"the cluster needs {own_name(self._host)}"
+            raise InterruptedBackup(f"{self._guest}: backup interrupted: {reason} (run the backup again)")
+        if now >= self._next_pool_check:
+            self._next_pool_check = now + POOL_INTERVAL_S
+            for pool in {volume.pool for volume in lvm.query_thin_volumes(self._host)}:
+                if pool.name in self._pools and pool.used_percent > KEEP_LIMIT_PERCENT:
+                    raise UserError(f"thin pool {pool.name} is {pool.used_percent:.0f} % full")

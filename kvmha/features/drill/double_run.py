@@ -1,0 +1,78 @@
+"""Detect a guest, or a network card, that is active on two nodes; the observer changes nothing.
+
+It does not rely on the cluster: each node reports which QEMU processes execute there, and every node compares all
+reports. A node that cannot be reached proves nothing; what two reachable nodes show within the same seconds does.
+"""
+
+from __future__ import annotations
+
+from kvmha import alert
+from kvmha.alert import Alert
+from kvmha.features.drill.cluster_watch import ClusterNames, NodeWatch
+from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.observer_streams import ObserverStreams
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.cluster.downtime.drill_records import Breach
+    from kvmha.host import Host
+
+INTERVAL_S = 1.0
+"""Seconds between two observations of a node. Two of each of two nodes prove it, within three or four seconds."""
+
+CLOCK_INTERVAL_S = 600.0
+"""How often clock offsets are measured again: a clock that was set back would stay wrong otherwise."""
+
+ALERT_TIMEOUT_S = 30.0
+
+SILENCE_LIMIT_S = 15.0
+"""A node without data for so long counts as not observed; ssh gives up sooner than that."""
+
+
+def observe_nodes(
+    host: Host,
+    access: NodeAccess,
+    nodes: tuple[str, ...],
+    *,
+    seconds: float | None,
+    report_breach: Callable[[Breach], None],
+    print_message: Callable[[str], None],
+) -> tuple[int, tuple[str, ...]]:
+    """Observe for some seconds, or for ever; return how many duplicates were found, and which nodes never answered."""
+    command = ("kvmha", "drill", "at-node", "watch", "--interval", f"{INTERVAL_S:g}")
+    deadline = None if seconds is None else host.now() + seconds
+    measured, begun = host.now(), host.wall_clock()
+    count = 0
+    silent: frozenset[str] = frozenset()
+    with ObserverStreams(access, nodes, *command) as streams:
+        places = NodeWatch(streams, ClusterNames(guests={}, names={}, addresses={}))
+        while deadline is None or host.now() < deadline:
+            for breach in places.tick(INTERVAL_S):
+                count += 1
+                report_breach(breach)
+            if host.now() - measured > CLOCK_INTERVAL_S:
+                measured = host.now()
+                streams.offsets.clear()
+            since = host.wall_clock() - SILENCE_LIMIT_S
+            silent_now = frozenset(node for node in nodes if max(places.last_seen(node), begun) < since)
+            for node in sorted(silent_now - silent):
+                print_message(f"{node}: not observed: {streams.errors.get(node) or 'no data received'}")
+            for node in sorted(silent - silent_now):
+                print_message(f"{node}: observed again")
+            silent = silent_now
+        return count, tuple(node for node in nodes if not places.last_seen(node))
+
+
+def make_alert(breach: Breach) -> Alert:
+    """Return the alert for a duplicate."""
+    return Alert(
+        kind="double-run", subject=breach.subject, facts={"rule": breach.rule},
+        sentence=f"{breach.message}. If both write to the same disk, its data is being destroyed: stop one of them now",
+    )  # fmt: skip
+
+
+def send_alert(host: Host, breach: Breach) -> None:
+    """Send the alert for a duplicate."""
+    alert.send(host, make_alert(breach), seconds=ALERT_TIMEOUT_S)

@@ -1,0 +1,269 @@
+"""Evaluate a drill at its end: broken invariants, the timeline, and the recovery of each guest."""
+
+from __future__ import annotations
+
+from kvmha.cluster.downtime.drill_records import (
+    ENDURED,
+    LATE,
+    LEFT,
+    MOVED,
+    PARTED,
+    PASSED,
+    SURVIVED,
+    UNDISTURBED,
+    Breach,
+    Recovery,
+)
+from kvmha.features.drill import cluster_watch
+from kvmha.host import CommandError
+from kvmha.nodes import journals
+from kvmha.policy import failover_timeline as timeline
+from kvmha.record import Record
+from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.systemd import cluster_log
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from kvmha.cluster.downtime.drill_records import Outcome, Prediction, WriteResult
+    from kvmha.features.drill.context import DrillInputs
+    from kvmha.host import Host
+    from kvmha.nodes.access import NodeAccess
+    from kvmha.tools.network.service_clients import Clients
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+    from kvmha.tools.systemd.cluster_log import ClusterEvent, LogLine
+
+TIMEOUT_S = 30.0
+
+MAX_LINES, MAX_LINE_LENGTH = 3000, 300
+"""Of the journals: more lines, and longer ones, are not read by anybody."""
+
+
+class Baseline(Record):
+    """The state of the cluster before the fault."""
+
+    status: ClusterStatus
+    failed: frozenset[tuple[str, str, str, int]]
+    """What had failed and was not cleaned up."""
+    fencings: frozenset[tuple[str, str]]
+    pids: Mapping[str, int | None]
+    """The process of each guest, where it was seen to execute."""
+    behind: frozenset[str] = frozenset()
+    """The replicated disks of which not all copies were current."""
+
+
+def take_baseline(
+    host: Host, status: ClusterStatus, watcher: cluster_watch.ClusterWatch, guests: tuple[str, ...]
+) -> Baseline:
+    """Return the present state of the cluster. Raises CommandError."""
+    return Baseline(
+        status=status,
+        failed=frozenset(cluster_watch.gather_failures(host)),
+        fencings=successful_fencings(status),
+        pids={name: _guest_pid(watcher, status, name) for name in guests},
+        behind=watcher.outdated_disks(),
+    )
+
+
+def successful_fencings(status: ClusterStatus) -> frozenset[tuple[str, str]]:
+    """Return which nodes were fenced successfully, and when, by the cluster's history."""
+    return frozenset((event.target, event.completed) for event in status.fencings if event.has_taken_power)
+
+
+def find_fencings_after_partition(baseline: Baseline, now: ClusterStatus, ended_at: float) -> set[tuple[str, str]]:
+    """Return the fencings by the nodes that had quorum again first: of a minority, after the partition's end.
+
+    Each node's links come up by its own pings, so two of three nodes can have quorum a second before the last joins.
+    """
+    new = successful_fencings(now) - baseline.fencings
+    late = {(name, when) for name, when in new if (_parse_latest_time(when) or 0.0) >= ended_at}
+    return late if 2 * len(late) < len(now.nodes) else set()
+
+
+def find_breaches(
+    host: Host, leads_to: str, baseline: Baseline, watcher: cluster_watch.ClusterWatch
+) -> tuple[Breach, ...]:
+    """Return the invariants that do not hold after a drill."""
+    at = host.wall_clock()
+    try:
+        now = crm_mon.query(host, timeout=TIMEOUT_S)
+        new = cluster_watch.gather_failures(host) - baseline.failed
+    except CommandError as error:
+        return (Breach(rule=cluster_watch.LEFT_FAILED, subject="cluster", message=str(error), at=at),)
+    breaches = cluster_watch.find_final_breaches(baseline.status, now, new, at=at)
+    return (*breaches, *(_find_disturbances(leads_to, baseline, now, watcher, at) if now is not None else ()))
+
+
+def _find_disturbances(
+    leads_to: str, baseline: Baseline, now: ClusterStatus, watcher: cluster_watch.ClusterWatch, at: float
+) -> list[Breach]:
+    """Return what has moved or restarted although it should not have."""
+    problems: list[tuple[str, str]] = []
+    fenced = sorted(successful_fencings(now) - baseline.fencings)
+    if leads_to in (UNDISTURBED, SURVIVED, MOVED, LEFT, PARTED):
+        problems += [(name, f"{name} was fenced at {when}") for name, when in fenced]
+    if leads_to in (UNDISTURBED, SURVIVED) or (leads_to == ENDURED and not fenced):
+        for name, pid in baseline.pids.items():
+            before, is_now = baseline.status.resource(name), now.resource(name)
+            if before is not None and is_now is not None and before.nodes != is_now.nodes:
+                if leads_to != SURVIVED or (name, " ".join(is_now.nodes)) not in watcher.migrated:
+                    how = " without a live migration" if leads_to == SURVIVED else ""
+                    problems.append((name, f"{name} has left {' '.join(before.nodes)}{how}"))
+            elif pid is not None and _guest_pid(watcher, now, name) != pid:
+                problems.append((name, f"{name} was restarted: it has a new process"))
+    return [Breach(rule=cluster_watch.DISTURBED, subject=name, message=message, at=at) for name, message in problems]
+
+
+def find_lost_records(written: tuple[WriteResult, ...], at: float) -> tuple[Breach, ...]:
+    """Return the acknowledged records that are lost, or could not be read back."""
+    breaches = []
+    for result in written:
+        if result.lost:
+            message = f"{result.name}: {len(result.lost)} of {result.acknowledged} acknowledged records are lost"
+        else:
+            message = f"{result.name}: cannot check {result.acknowledged} acknowledged records: {result.message}"
+        if result.lost or result.message:
+            breaches.append(Breach(rule=cluster_watch.ACKNOWLEDGED, subject=result.name, message=message, at=at))
+    return tuple(breaches)
+
+
+def _guest_pid(watcher: cluster_watch.ClusterWatch, status: ClusterStatus, name: str) -> int | None:
+    resource = status.resource(name)
+    return watcher.guest_pid(name, resource.nodes[0]) if resource is not None and len(resource.nodes) == 1 else None
+
+
+class NodeJournals(Record):
+    """The journals of all nodes during a drill, on the runner's clock."""
+
+    entries: tuple[ClusterEvent, ...]
+    lines: tuple[LogLine, ...]
+    """All that the cluster's daemons and our agents wrote, in its order."""
+    silent: tuple[str, ...]
+    """Messages about journals that could not be read."""
+
+    def format_text(self, since: float) -> str:
+        """Return the lines as text, with seconds since a moment."""
+        shown = self.lines[:MAX_LINES]
+        omitted = len(self.lines) - len(shown)
+        texts = []
+        for line in shown:
+            source = " ".join(filter(None, (line.node, line.by)))
+            texts.append(f"{line.at - since:8.2f} s  {source}: {line.text.strip()[:MAX_LINE_LENGTH]}")
+        return "".join(f"{text}\n" for text in (*texts, *([f"and {omitted} more"] if omitted else [])))
+
+
+def gather_journals(
+    access: NodeAccess, nodes: tuple[str, ...], offsets: Mapping[str, float], since: float, guests: Iterable[str] = ()
+) -> NodeJournals:
+    """Return the journals of all nodes since a time."""
+    guests = tuple(guests)
+    entries: list[ClusterEvent] = []
+    lines: list[LogLine] = []
+    silent = []
+    for node in nodes:
+        offset = offsets.get(node, 0.0)
+        try:
+            argv = cluster_log.since_argv(since + offset, guests)
+            node_lines = journals.read_journal(access, node, argv, offset=offset, ok=None)
+        except CommandError as error:
+            silent.append(f"{node}: cannot read the journal: {error}")
+            continue
+        entries += filter(None, map(cluster_log.event_of, node_lines))
+        lines += node_lines
+    ordered = sorted(lines, key=lambda line: line.at)
+    return NodeJournals(entries=tuple(entries), lines=tuple(ordered), silent=tuple(silent))
+
+
+def add_measurements(
+    outcome: Outcome,
+    inputs: DrillInputs,
+    watcher: cluster_watch.ClusterWatch,
+    clients: Clients,
+    entries: Iterable[ClusterEvent],
+    *,
+    until: float,
+    back_at: float | None,
+    undone_at: float | None,
+) -> Outcome:
+    """Return the outcome with its timeline, and the recovery of each guest and address."""
+    if outcome.struck_at is None:
+        return outcome
+    order = outcome.order
+    observations = timeline.Observations(
+        struck_at=outcome.struck_at, until=until, node=order.guest or order.node, entries=tuple(entries),
+        processes=watcher.processes, running=watcher.running, agents=watcher.agents, promoted=watcher.promoted,
+        disks=inputs.disks,
+        answers=clients.answers, stalls=tuple(clients.stalls), back_at=back_at, undone_at=undone_at,
+        fenced_at=_find_fencing_time(watcher.status, order.node, outcome.struck_at),
+    )  # fmt: skip
+    names = tuple(dict.fromkeys((*inputs.uuids, *inputs.known.addresses.values())))
+    moments = timeline.build_timeline(observations, names)
+    status = watcher.status
+    places = {resource.name: " ".join(resource.nodes) for resource in status.resources} if status is not None else {}
+    touched = {moment.subject for moment in moments}
+    recovered = summarize_recoveries(
+        observations, moments, [name for name in names if name in touched], places, inputs.expected
+    )
+    return outcome.replace(moments=moments, recoveries=recovered)
+
+
+def summarize_recoveries(
+    observations: timeline.Observations,
+    moments: tuple[timeline.Moment, ...],
+    names: Iterable[str],
+    nodes: Mapping[str, str],
+    expected: Prediction,
+) -> tuple[Recovery, ...]:
+    """Return the recovery of each guest and address; ``nodes`` is where each runs at the end."""
+    fates = {fate.name: fate for fate in expected.fates}
+    results = []
+    for name in names:
+        own = {moment.phase: moment.at for moment in moments if moment.subject == name}
+        fate = fates.get(name)
+        gap = None
+        if name in observations.answers:
+            gap = timeline.longest_gap(
+                observations.answers[name], observations.struck_at, observations.until, observations.stalls
+            )
+        results.append(
+            Recovery(
+                name=name,
+                node=nodes.get(name, ""),
+                storage_ready=own.get(timeline.STORAGE_READY),
+                start_asked=own.get(timeline.START_ASKED),
+                process_up=own.get(timeline.PROCESS_UP),
+                guest_agent=own.get(timeline.GUEST_AGENT),
+                started=own.get(timeline.STARTED),
+                answers=own.get(timeline.ANSWERS),
+                gap_s=round(gap, 3) if gap is not None else None,
+                expected_s=fate.back_s if fate is not None else None,
+                limit_s=fate.limit_s if fate is not None else None,
+                is_without_boot=fate is not None and fate.is_without_boot,
+            )
+        )
+    return tuple(results)
+
+
+def apply_limits(outcome: Outcome) -> Outcome:
+    """Return the outcome; a passed drill becomes late if an outage was longer than its limit."""
+    late = [recovery for recovery in outcome.recoveries if recovery.is_late]
+    if outcome.result != PASSED or not late:
+        return outcome
+    message = "; ".join(
+        f"{recovery.name}: back after {recovery.took:.1f} s (limit: {recovery.limit_s:g} s)" for recovery in late
+    )
+    return outcome.replace(result=LATE, message=message)
+
+
+def _find_fencing_time(status: ClusterStatus | None, node: str, since: float) -> float | None:
+    """Return when a node was fenced by the cluster's history."""
+    fencings = successful_fencings(status) if status is not None else frozenset()
+    times = (_parse_latest_time(when) for name, when in fencings if name == node)
+    return min((at for at in times if at is not None and at >= since), default=None)
+
+
+def _parse_latest_time(completed: str) -> float | None:
+    """Return the latest moment that a time of the fencing history can mean: it may tell whole seconds, cut off."""
+    at = crm_mon.parse_time(completed)
+    return at if at is None or "." in completed else at + 1.0

@@ -1,0 +1,169 @@
+"""Prove that fencing works before it is needed.
+
+Each node tries its own paths, with the options and secrets that it has, and writes the results into a node attribute of
+its own in the cluster, where all others read them. Other nodes do so at once where root can log in by ssh; where not,
+their timers have done it, and the results are shown with their age.
+"""
+
+from __future__ import annotations
+
+from kvmha import alert
+from kvmha.actions.command_frame.frame import record_task
+from kvmha.alert import Alert
+from kvmha.cluster.downtime.drill_records import PASSED
+from kvmha.cluster.state import fence_trials
+from kvmha.errors import UserError, no_such
+from kvmha.features.drill import gated_run
+from kvmha.features.drill.catalogue import POWER_CUT
+from kvmha.features.drill.request import DrillRequest
+from kvmha.host import CommandError
+from kvmha.policy.drill_gates import PLACE
+from kvmha.remedy import advise
+from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from kvmha.cluster.downtime.drill_records import Outcome
+    from kvmha.cluster.facts import Facts
+    from kvmha.features.drill.gated_run import Operator
+    from kvmha.features.drill.preparation import Prepared
+    from kvmha.host import Host
+    from kvmha.nodes.access import NodeAccess
+    from kvmha.policy.fencing_proof import FencePath, FenceTrial
+
+UNPROVEN = 1
+"""The exit code of kvmha fence prove if a path is not proven."""
+
+ALERT_TIMEOUT_S = 30.0
+STATUS_TIMEOUT_S = 20.0
+
+REMOTE_TIMEOUT_S = 300.0
+"""Seconds for another node to try all its paths."""
+
+
+def gather_facts(host: Host) -> Facts:
+    """Return the configuration of the cluster. Raises UserError."""
+    try:
+        return fence_trials.gather_facts(host)
+    except CommandError as error:
+        raise no_answer_error(error) from None
+
+
+def choose_paths(facts: Facts, node: str | None) -> tuple[FencePath, ...]:
+    """Return the paths that fence a node, or all paths. Raises UserError if there is none."""
+    paths = fence_trials.fence_paths(facts)
+    if not paths and (watched := [name for name in facts.member_names if facts.has_watchdog_fencing(name)]):
+        raise UserError("no fence device to try", fence_trials.advise_self_fencing(node or watched[0]))
+    if not paths:
+        raise UserError("no fence device to try (pcs stonith create makes one)")
+    if node is None:
+        return paths
+    chosen = tuple(path for path in paths if path.target == node)
+    if not chosen:
+        targets = ", ".join(dict.fromkeys(path.target for path in paths))
+        raise UserError(f"--node: no fence device for {node} (fence devices for: {targets})")
+    return chosen
+
+
+def try_here(
+    access: NodeAccess, facts: Facts, paths: Sequence[FencePath], *, count: int, report: Callable[[str], None]
+) -> None:
+    """Try those paths that this node would use, record the results, and send an alert for each failure."""
+    host, own_paths = access.host, [path for path in paths if path.node == access.here]
+    for name in sorted({path.device for path in own_paths}):
+        report(f"trying {name} from {access.here}")
+    status = _query_status(host)
+    online = [node.name for node in status.nodes if node.is_online] if status is not None else []
+    trials = fence_trials.try_paths(host, facts, own_paths, count=count, running=online)
+    fence_trials.record_trials(host, access.here, facts, trials)
+    if status is not None:
+        fence_trials.record_fencings(host, facts, status)
+    for trial in trials:
+        if not trial.is_good:
+            alert.send(host, _failure_alert(trial), seconds=ALERT_TIMEOUT_S)
+
+
+def _query_status(host: Host) -> crm_mon.ClusterStatus | None:
+    try:
+        return crm_mon.query(host, timeout=STATUS_TIMEOUT_S)
+    except CommandError:
+        return None
+
+
+def _failure_alert(trial: FenceTrial) -> Alert:
+    return Alert(
+        kind="fence-path-failed", subject=trial.target, facts={"device": trial.device, "node": trial.node},
+        sentence=f"{trial.target}: cannot be fenced from {trial.node} by {trial.device}: {trial.said}",
+    )  # fmt: skip
+
+
+def try_on_other_nodes(
+    access: NodeAccess, facts: Facts, target: str | None, *, count: int, report: Callable[[str], None]
+) -> dict[str, str]:
+    """Have all other nodes try their paths, or those that fence a target; return by node why one did not."""
+    command = ("kvmha", "fence", "prove", "--here", "--json", "--count", str(count))
+    command_line = (*command, "--node", target) if target else command
+    reasons = {}
+    for node in facts.node_names:
+        if node == access.here:
+            continue
+        report(f"trying the devices of {node}")
+        try:
+            done = access.run(node, *command_line, timeout=REMOTE_TIMEOUT_S, ok=None)
+        except CommandError as error:
+            reasons[node] = str(error)
+            continue
+        if done.rc not in (0, UNPROVEN):
+            errors = [line.strip() for line in done.err.splitlines() if line.strip()]
+            reasons[node] = errors[-1][:160] if errors else f"exited with {done.rc}"
+    return reasons
+
+
+class PowerCycle:
+    """The drill power-cut as the proof that a level of a node's devices switches its power, and not only answers."""
+
+    def __init__(
+        self,
+        access: NodeAccess,
+        facts: Facts,
+        target: str,
+        *,
+        level: int = 0,
+        description: str | None,
+        open_gates: Sequence[str],
+    ) -> None:
+        """Raises UserError if this node cannot switch the target by that level, or with 0 by any."""
+        self.access = access
+        if target not in facts.member_names:
+            raise no_such("node", target, facts.member_names, option="--node")
+        fencers = sorted({path.node for path in fence_trials.fence_paths(facts) if path.target == target} - {target})
+        if fencers and access.here not in fencers and PLACE not in open_gates:
+            problem = "cannot switch itself off" if target == access.here else f"is not fenced from {access.here}"
+            option = ("--level", str(level)) if level else ()
+            remedy = advise(("kvmha", "fence", "prove", "--node", target, "--power-cycle", *option), node=fencers[0])
+            raise UserError(f"{target}: {problem}", remedy)
+        self.level = fence_trials.select_level(facts, target, access.here, level)
+        self.request = DrillRequest(
+            drill=POWER_CUT,
+            node=target,
+            level=self.level.number if self.level.switches else 0,
+            destructive=True,
+            description=description,
+            open_gates=tuple(open_gates),
+        )
+
+    def check(self, operator: Operator) -> Prepared:
+        """Return the drill's plan; nothing is changed. Raises UserError if a gate is closed."""
+        return gated_run.check_drill(self.access.host, self.request, operator)
+
+    def run(self, operator: Operator) -> tuple[Outcome, list[Outcome]]:
+        """Run the drill as a task, as ``gated_run.run_drill`` does."""
+        host = self.access.host
+        details = f"power cycle of {self.request.node}, level {self.level.number}"
+        with record_task(host, "fence prove", details=details) as operation:
+            outcome, earlier = gated_run.run_drill(host, self.request, operator)
+            operation.end(0 if outcome.result == PASSED else UNPROVEN)
+        return outcome, earlier

@@ -1,0 +1,111 @@
+"""Inject a drill's fault; the drill's record says before that it may have happened."""
+
+from __future__ import annotations
+
+import json
+
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER
+from kvmha.cluster.state import fence_trials
+from kvmha.features.drill import faults
+from kvmha.host import CommandError, CommandFailed
+from kvmha.nodes.access import LOGIN_TIMEOUT_S
+from kvmha.stored_json import from_plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.cluster.downtime.drill_records import DrillOrder
+    from kvmha.features.drill.context import DrillContext, DrillInputs
+    from kvmha.host import Completed
+
+START_DELAY_S = 15.0
+"""Until all nodes do at the same moment what they are told at the same time; logins take their time."""
+
+ANSWER_LIMIT_S = 10.0
+"""By when all of them must have answered: what is left is enough to take it back on those that have."""
+
+EXIT_REFUSED = 2
+"""kvmha's exit code for a request that it refuses."""
+
+
+def inject_fault(context: DrillContext) -> None:
+    """Inject the fault. Raises DrillStopped, CommandError, UserError, OSError."""
+    context.record_step(drill_store.STRIKING)
+    context.report(f"injecting: {context.drill.message}")
+    if context.drill.made_by == POWER:
+        switch_power(context, context.drill.power)
+    elif context.drill.made_by == COMMANDS:
+        context.struck_at = context.host.wall_clock()
+    else:
+        _inject_on_targets(context)
+    context.record_step(drill_store.STRUCK)
+
+
+def _inject_on_targets(context: DrillContext) -> None:
+    """Have all targets inject the fault on themselves; at the same moment if it separates them."""
+    host, nodes = context.host, context.order.targets
+    at = host.wall_clock() + START_DELAY_S if context.drill.leads_to == PARTED else 0.0
+    sent = host.wall_clock()
+    calls = [lambda node=node: _request_fault(context, node, at) for node in nodes]
+    answers = host.call_in_parallel(calls, what="the targets", timeout=LOGIN_TIMEOUT_S + 5.0)
+    moments = [_read_fault_time(context, node, answer, sent) for node, answer in zip(nodes, answers)]
+    context.struck_at = at or moments[0]
+
+
+def switch_power(context: DrillContext, action: str) -> None:
+    """Switch the target's power by its fence device. Raises DrillStopped, CommandError, UserError, OSError."""
+    host, order = context.host, context.order
+    facts = fence_trials.gather_facts(host)
+    devices = fence_trials.select_devices(facts, order.node, context.access.here, order.level)
+    context.struck_at = host.wall_clock()
+    if action == "off":
+        context.off_s = fence_trials.switch_off(host, facts, devices, order.node)
+    else:
+        fence_trials.switch_devices(host, facts, devices, order.node, action)
+    # An agent takes seconds to switch, and to see that it has; the node itself was heard until it was off.
+    context.tick()
+    context.struck_at = max(context.struck_at, context.watcher.last_seen(order.node))
+
+
+def describe_fault(order: DrillOrder, inputs: DrillInputs, drill_id: str) -> dict[str, object]:
+    """Return the fault that a node is to inject on itself."""
+    return {
+        "name": order.drill, "id": drill_id, "hold_s": order.hold_s, "links": (order.link,) if order.link else (),
+        "name_of_guest": order.guest, "uuid": inputs.uuids.get(order.guest, ""), "percent": order.percent,
+        "delay_ms": order.delay_ms, "target": order.node, "path": order.path, "size_mib": order.size_mib,
+    }  # fmt: skip
+
+
+def inject_on_node(context: DrillContext, node: str) -> float:
+    """Have a node inject the fault on itself; return when, on the runner's clock. Raises DrillStopped, CommandError."""
+    sent = context.host.wall_clock()
+    try:
+        answer: Completed | BaseException = _request_fault(context, node, 0.0)
+    except CommandError as error:
+        answer = error
+    return _read_fault_time(context, node, answer, sent)
+
+
+def _request_fault(context: DrillContext, node: str, at: float) -> Completed:
+    description = describe_fault(context.order, context.inputs, context.id)
+    description["at"] = at + context.offsets.get(node, 0.0) if at else 0.0
+    command = ("kvmha", "drill", "at-node", "strike", "--node", node, json.dumps(description))
+    return context.access.run(node, *command, timeout=ANSWER_LIMIT_S if at else LOGIN_TIMEOUT_S)
+
+
+def _read_fault_time(context: DrillContext, node: str, answer: Completed | BaseException, sent: float) -> float:
+    """Return when a node injected the fault, by its answer. Raises CommandError if it did not."""
+    if isinstance(answer, BaseException):
+        is_refused = isinstance(answer, CommandFailed) and answer.done.rc == EXIT_REFUSED
+        # A target that is cut off cannot say any more that it is; nodes that are to be, at a moment, can.
+        can_answer = not context.drill.cuts_off or node != context.order.node
+        if not isinstance(answer, CommandError) or is_refused or can_answer:
+            raise answer
+        context.report(f"{node}: no answer: {answer}")
+        context.tick()
+        return max(sent, context.watcher.last_seen(node))
+    injected = from_plain(faults.InjectedFault, json.loads(answer.out))
+    context.report(f"{node}: {injected.message}")
+    at = injected.at - context.offsets.get(node, 0.0)
+    # A hang comes a moment after it was answered for.
+    return min(max(at, sent), context.host.wall_clock() + faults.ANSWER_DELAY_S)

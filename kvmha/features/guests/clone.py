@@ -1,0 +1,289 @@
+"""Make a new guest as a copy of another, with disks and an identity of its own, and add it to the cluster."""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.actions.admission import definition
+from kvmha.actions.guest_config import change, guest_fields, guest_networks, guest_processor, machine_fields
+from kvmha.actions.guest_config.addition import Addition
+from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest
+from kvmha.errors import UserError
+from kvmha.features.guests import clone_copy, first_boot
+from kvmha.features.guests.clone_origin import Origin, query_stamp
+from kvmha.features.guests.update_definition import set_sizes
+from kvmha.firmware import paths
+from kvmha.host import CommandError, CommandMissing
+from kvmha.package_names import advise_install
+from kvmha.record import Record
+from kvmha.storage import layers
+from kvmha.tools.domain import new_machine, parse_identity
+from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.moved_definition import with_networks
+from kvmha.tools.guest_images import guestfs, system_identity, xorriso
+from kvmha.tools.guest_images.system_identity import HOST_KEYS, HOST_NAME, MACHINE_ID, System
+from kvmha.tools.qemu import qemu_nbd
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from kvmha.actions.guest_config.guest_store import ChangeOptions
+    from kvmha.host import Host
+    from kvmha.policy.pools import PoolDisk
+
+ADDRESSES = "fixed addresses"
+
+IDENTITY = (MACHINE_ID, HOST_KEYS, HOST_NAME, ADDRESSES)
+
+NEW_MACHINE_ID = """\
+#!/bin/sh
+id=$(tr -d - < /proc/sys/kernel/random/uuid)
+for file in /etc/machine-id /var/lib/dbus/machine-id; do
+    [ ! -f "$file" ] || echo "$id" > "$file"
+done
+"""
+"""cloud-init renews the rest of a new instance's identity by itself."""
+
+KEEP_USERS = "#cloud-config\nusers: []\n"
+"""Without user-data, cloud-init would lock the password of the image's own user."""
+
+
+class CloneOrder(Record):
+    """What ``kvmha guest clone`` is told."""
+
+    origin: str
+    name: str
+    arguments: tuple[str, ...]
+    is_stopped: bool = False
+    keeps_identity: bool = False
+    """Nothing on its disks is changed."""
+    timeout_s: float = 900.0
+    """For its first boot."""
+
+
+class Clone(Record):
+    """A clone that was added; in a dry run, one that would be."""
+
+    addition: Addition
+    not_renewed: tuple[str, ...] = ()
+    """What its system has as its origin has it."""
+
+
+def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
+    """Make a clone, or continue with that. Raises UserError, CommandError."""
+    values, fields = guest_fields.split_arguments(order.name, order.arguments, machine_fields.OF_CLONE)
+    if order.name == order.origin:
+        raise UserError(f"{order.name}: is the name of the original guest (choose a new name)")
+    seed = first_boot.read_seed(host, values.get("user-data", ""), values.get("network-config", ""), NEW_MACHINE_ID)
+    if seed and order.keeps_identity:
+        raise UserError(
+            "--keep-identity: cannot be used with user-data or network-config, as cloud-init then renews the identity"
+        )
+    if seed and host.which(xorriso.PROGRAM) is None:
+        raise UserError(f"not installed: {xorriso.PROGRAM}", advise_install(host.which, "xorriso"))
+    arguments = (f"origin={order.origin}", *order.arguments)
+    with (
+        claim_guests(host, options, order.name, details=f"of {order.origin}") as (operation, store),
+        contextlib.ExitStack() as origin,
+    ):
+        change.read_kept_definition(store.live, order.origin)
+        guest = PoolGuest(operation, store, order.name, "clone", arguments, fields)
+        guest.pools.storage(values.get("pool", ""))
+        origin.enter_context(guest.pools.hold(order.origin, options.command))
+        guest.hold_disks()
+        wishes = (*seed.values(), *["--keep-identity"] * order.keeps_identity)
+        guest.set_source(order.origin, query_stamp(store, order.origin), wishes)
+        added = guest.find_added(has_seed_as_options=bool(seed))
+        return Clone(addition=added) if added else _Cloning(guest, order, values, fields, seed).run(origin.close)
+
+
+class _Cloning:
+    """A clone that has passed all checks. Raises UserError for any other."""
+
+    def __init__(
+        self,
+        guest: PoolGuest,
+        order: CloneOrder,
+        values: Mapping[str, str],
+        fields: Sequence[str],
+        seed: Mapping[str, str],
+    ) -> None:
+        self._guest, self._order, self._seed = guest, order, seed
+        self._host, self._options, self._name = guest.host, guest.options, guest.name
+        self._origin = Origin(guest.store, order.origin)
+        self._networks = guest_networks.parse_networks(self._name, values.get("network", ""))
+        machine = with_networks(new_machine.as_clone(self._origin.xml, self._name), self._networks)
+        machine = new_machine.with_panic_device(machine)
+        machine = guest_processor.set_values(guest.store, self._name, machine, values, fields)
+        self._machine = set_sizes(self._name, machine, values)
+        self._variables = self._origin.read_variables()
+        self._sources = self._find_sources()
+        pool = values.get("pool", "")
+        self._is_captured = self._origin.can_pause and all(
+            disk is not None and pool in ("", disk.pool) and guest.pools.storage(disk.pool).can_capture
+            for disk in self._sources.values()
+        )
+        guest.plan(self._order_disks(pool))
+        for source in filter(None, self._sources.values()) if self._is_captured else ():
+            guest.pools.storage(source.pool).refuse_out_of_step(source, is_captured=True)
+        self._planned = guest.check(self._machine)
+        if seed:
+            first_boot.refuse_no_memory(self._host, self._name, self._planned.definition.memory_mib)
+
+    def _find_sources(self) -> dict[str, PoolDisk | None]:
+        """Return the origin's disks as their pools know them, by target."""
+        sources = {}
+        for target, disk in self._origin.disks.items():
+            source = self._guest.pools.find_by_source(disk.path or disk.image.name)
+            sources[target] = source if source is not None and source.pool in self._guest.pools.names else None
+        return sources
+
+    def _order_disks(self, pool: str) -> Sequence[DiskOrder]:
+        if self._is_captured:
+            return [
+                DiskOrder(target=target, size=source.size, pool=source.pool, origin=source.source)
+                for target, source in self._sources.items()
+                if source is not None
+            ]
+        sizes = clone_copy.measure_disks(self._origin)
+        return [
+            DiskOrder(target=target, size=sizes[target][0], needed=sizes[target][1],
+                      pool=pool or (source.pool if source is not None else ""))
+            for target, source in self._sources.items()
+        ]  # fmt: skip
+
+    def run(self, release_origin: Callable[[], None]) -> Clone:
+        """Make the clone, or in a dry run report how."""
+        guest = self._guest
+        for path in new_machine.list_shared_folders(self._machine):
+            self._options.warn(f"{self._name}: shares the folder {path} with {self._origin.name}")
+        if not guest.operation.proceed():
+            return self._report_plan()
+        guest.reserve()
+        self._fill()
+        release_origin()
+        xml = guest.define(self._machine)
+        system = self._renew_files(xml)
+        if self._variables:
+            self._give_variables(xml)
+        seed = self._choose_seed(system)
+        if seed:
+            self._boot_once(xml, seed, system)
+        not_renewed = self._report_identity(system, is_seeded=bool(seed))
+        reason = self._find_reason_to_stay_stopped() if not_renewed else ""
+        if reason:
+            self._options.report(f"{self._name}: " + reason)
+        addition = guest.add(xml, is_stopped=self._order.is_stopped or bool(reason))
+        return Clone(addition=addition, not_renewed=not_renewed)
+
+    def _find_reason_to_stay_stopped(self) -> str:
+        origin = self._origin
+        reason = guest_networks.find_reason_to_stay_stopped(self._name, origin.name, origin.xml, self._networks)
+        return "" if self._order.is_stopped else reason
+
+    def _report_plan(self) -> Clone:
+        self._guest.report_disks()
+        if not self._is_captured:
+            self._options.report(f"{self._name}: the disks of {self._origin.name} would be copied")
+        elif self._origin.node:
+            self._options.report(f"{self._origin.name}: would be paused for a moment")
+        if self._seed:
+            self._options.report(f"{self._name}: would boot once without its network, until it powers itself off")
+        obstacle = self._find_obstacle()
+        not_renewed = self._report_identity(System(obstacle=obstacle), is_seeded=bool(self._seed)) if obstacle else ()
+        if not self._seed and (reason := self._find_reason_to_stay_stopped()):
+            self._options.report(
+                f"{self._name}: {'' if obstacle else 'unless cloud-init renews its addresses, it '}{reason}"
+            )
+        return Clone(addition=Addition(guest=self._name, result="added"), not_renewed=not_renewed)
+
+    def _fill(self) -> None:
+        """Make the disks with the origin's data of one moment."""
+        guest = self._guest
+
+        def capture() -> None:
+            for disk in guest.disks:
+                source = self._sources[disk.target]
+                assert source is not None, "all disks are in pools"
+                guest.pools.storage(disk.pool).capture(source, disk)
+
+        if self._is_captured:
+            self._origin.run_while_still(capture)
+        guest.make()
+        if not self._is_captured:
+            self._options.report(f"{self._name}: copying the disks of {self._origin.name}")
+            images = {disk.target: guest.pools.storage(disk.pool).image(disk) for disk in guest.disks}
+            clone_copy.copy_disks(self._origin, images)
+
+    def _find_obstacle(self) -> str:
+        """Return why the files of the clone's system are left as they are, whatever system it is."""
+        if self._order.keeps_identity:
+            return "--keep-identity"
+        try:
+            guestfs.import_binding()
+        except CommandMissing:
+            return f"that needs {guestfs.PACKAGE}"
+        return ""
+
+    def _renew_files(self, xml: str) -> System:
+        """Renew the identity in the files of the clone's system, if that can be done."""
+        if obstacle := self._find_obstacle():
+            return System(obstacle=obstacle)
+        self._options.report(f"{self._name}: renewing the identity of its system")
+        with contextlib.ExitStack() as stack:
+            sockets = []
+            for disk in (parse_hard_disks(xml)[each.target] for each in self._guest.disks):
+                access = stack.enter_context(layers.reach(self._host, disk, write=True))
+                sockets.append(stack.enter_context(qemu_nbd.serve_for_writing(self._host, access)))
+            try:
+                return system_identity.renew(self._host, sockets, self._name, has_seed=bool(self._seed))
+            except CommandError as error:
+                raise CommandError(("cannot renew its identity:",), f"{error} (--keep-identity skips this)") from None
+
+    def _give_variables(self, xml: str) -> None:
+        """Make the origin's UEFI variables the clone's, on all nodes."""
+        firmware = self._origin.open_firmware(self._name, xml)
+        for node, reason in firmware.replace({paths.NVRAM: self._variables}).items():
+            self._options.warn(f"{self._name}: its UEFI variables are not copied to {node}: {reason}")
+
+    def _choose_seed(self, system: System) -> Mapping[str, str]:
+        if self._seed and not (system.obstacle or system.has_cloud_init):
+            raise self._origin.error("has no cloud-init: leave out user-data and network-config")
+        if system.takes_seed and not self._seed:
+            return {"user-data": first_boot.combine_user_data(KEEP_USERS)}
+        return self._seed
+
+    def _boot_once(self, xml: str, seed: Mapping[str, str], system: System) -> None:
+        """Boot the clone with a seed. Its links are down: until cloud-init is done it has the origin's addresses."""
+        host, identity = self._host, parse_identity(xml.encode())
+        first_boot.refuse_no_memory(host, self._name, definition.parse(xml, self._name).memory_mib)
+        firmware = self._origin.open_firmware(self._name, xml) if self._variables else None
+        if firmware is not None:
+            firmware.put_in_place()
+        self._options.report(f"{self._name}: first boot, without its network")
+        if system.obstacle:
+            self._options.warn(f"{self._name}: this boot times out unless cloud-init is enabled in {self._origin.name}")
+        medium = first_boot.make_seed(host, identity, seed)
+        try:
+            first_boot.run(host, identity, new_machine.with_seed_alone(xml, medium), timeout=self._order.timeout_s)
+        finally:
+            host.remove(medium)
+        if firmware is not None:
+            firmware.copy_own(is_trusted=True)
+
+    def _report_identity(self, system: System, *, is_seeded: bool) -> tuple[str, ...]:
+        """Report what of its system's identity is the clone's own; return the rest."""
+        kept = () if is_seeded else IDENTITY if system.obstacle else (ADDRESSES,)
+        if not self._options.is_dry_run:
+            own = ("UUID", "MAC addresses", *(part for part in IDENTITY if part not in kept))
+            self._options.report(f"{self._name}: has its own {', '.join(own)}")
+        if paths.parse_paths(self._planned.stored.xml).keys() - {paths.NVRAM}:
+            self._options.warn(f"{self._name}: its TPM is empty: a disk that the TPM unlocks needs its recovery key")
+        if kept:
+            why = system.obstacle or "change them in the guest, if it has any"
+            self._options.warn(
+                f"{self._name}: not renewed, and still the same as in {self._origin.name}: {', '.join(kept)} ({why})"
+            )
+        return kept

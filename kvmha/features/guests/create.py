@@ -1,0 +1,373 @@
+"""Make a new guest from a disk image or an installer, and add it to the cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+
+from kvmha.actions.admission import definition, safety
+from kvmha.actions.command_frame import unfinished
+from kvmha.actions.command_frame.frame import SAME_COMMAND
+from kvmha.actions.command_frame.progress import Progress
+from kvmha.actions.guest_config import change, guest_ports, guest_processor, live_description, node_offers
+from kvmha.actions.guest_config.addition import Addition, add_planned
+from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
+from kvmha.actions.images import catalog
+from kvmha.actions.pools import held_disks
+from kvmha.cluster.description import render
+from kvmha.cluster.state.guest_identity import effective_params
+from kvmha.cluster.state.guest_processes import libvirt_uri
+from kvmha.errors import UserError
+from kvmha.features.guests import FOLDER, first_boot, install_media, installation, installer, new_disk, new_guest
+from kvmha.features.guests.seed import Seed
+from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
+from kvmha.firmware.state import GuestFirmware
+from kvmha.host import CommandError
+from kvmha.package_names import advise_install
+from kvmha.remedy import advise, with_remedy
+from kvmha.storage.copier import DiskImage, copy_disk
+from kvmha.tools import openssl
+from kvmha.tools.domain import boot_order, drives, interfaces, new_machine, parse_identity, sizes
+from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.guest_images import virt_install, xorriso
+from kvmha.tools.network import bridges
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.qemu import qemu_img
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.actions.guest_config.change import GuestChange
+    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
+    from kvmha.features.guests.new_guest import NewGuest
+    from kvmha.host import Host
+
+PACKAGES = {
+    virt_install.PROGRAM: "virtinst",
+    qemu_img.PROGRAM: "qemu-utils",
+    xorriso.PROGRAM: "xorriso",
+    openssl.PROGRAM: "openssl",
+}
+"""What is started here, and the Debian package that has it."""
+
+
+def create_guest(
+    host: Host, name: str, fields: Sequence[str], options: ChangeOptions, *, is_overwritten: bool, timeout_s: float,
+    is_stopped: bool = False, waits: bool = True,
+) -> tuple[Addition, bool]:  # fmt: skip
+    """Make a guest; return it, and whether its installer is still in its drive. Raises UserError, CommandError.
+
+    ``timeout_s`` is for its first boot, or its installation.
+    """
+    new = new_guest.parse(name, fields)
+    _refuse_missing_programs(host, new)
+    seed = Seed(host, new, options.report)
+    remedy = SAME_COMMAND if new.pool_size else "the same command with --overwrite makes it again"
+    with contextlib.closing(installation.Listeners(host, new.name)) as listeners:
+        with claim_guests(host, options, new.name, details=new.image or new.iso, remedy=remedy) as (operation, store):
+            run = _Creation(operation, store, new, fields, seed, listeners if waits else None, timeout_s, is_stopped)
+            addition = run.create_in_pool() if new.pool_size else run.create_on_disk(is_overwritten=is_overwritten)
+        if not run.is_installing or options.is_dry_run or (addition.error and not listeners.has_ending):
+            return addition, run.is_installing
+        if addition.node:
+            options.report(f"{name}: first boot; install it now: " + advise(f"kvmha guest console {name} --vnc"))
+        if not waits:
+            options.report(
+                f"{name}: when it is installed, eject the installer: " + advise(f"kvmha guest cdrom {name} --eject")
+            )
+            return addition, True
+        return installation.finish(
+            host, run.new, addition, listeners, options, timeout_s=timeout_s, is_stopped=is_stopped
+        ), False
+
+
+class _Creation:
+    """One run of the command, as long as the guest is claimed. Without ``listeners`` no installer is waited for."""
+
+    def __init__(
+        self, operation: Operation, store: GuestStore, new: NewGuest, arguments: Sequence[str], seed: Seed,
+        listeners: installation.Listeners | None, timeout_s: float, is_stopped: bool,
+    ) -> None:  # fmt: skip
+        self._operation, self._store, self._host, self._report = operation, store, store.host, store.options.report
+        self._arguments, self._seed, self._listeners, self._timeout_s = arguments, seed, listeners, timeout_s
+        self._is_stopped = is_stopped
+        self._unshared: list[str] = []
+        self.new = install_media.resolve_names(store, new)
+        self.is_installing = False
+        """Whether the guest is in the cluster with its installer."""
+
+    @property
+    def _is_added_stopped(self) -> bool:
+        return self._is_stopped and not (self.is_installing and self._listeners is not None)
+
+    @property
+    def _boots_outside(self) -> bool:
+        return self.new.has_seed or (bool(self.new.iso) and not self.is_installing)
+
+    def create_on_disk(self, *, is_overwritten: bool) -> Addition:
+        """Make the guest on a file or a device that its fields name."""
+        host, operation, store, new = self._host, self._operation, self._store, self.new
+        refuse_known_guest(host, store.live, new.name)
+        _refuse_unusable_node(host, new)
+        described = store.described or live_description.describe(host, store.live.records)
+        described = live_description.with_live_guests(described, store.live.records)
+        disk = new_disk.find_disk(host, new, described, store.status, store.live.text, is_overwritten=is_overwritten)
+        machine = _make_fitting_machine(store, new, disk.path, disk.image_format, is_file=disk.is_file)
+        planned = self._plan_addition(machine)
+        store.check(planned, future_files=() if disk.is_there else (disk.path,))
+        self._plan_boot(planned)
+        if not operation.proceed(by_transaction=True):
+            store.report_definition(planned)
+            made = "overwritten" if disk.is_there else "made (not checked: whether the other nodes see it)"
+            self._report(f"{new.name}: {disk.path} would be {made}")
+            self._report_boot()
+            return Addition(guest=new.name, result="added", completed=planned.notes)
+        if not disk.is_there:
+            with new_disk.reserve(host, disk):
+                store.refuse(list(store.find_node_objections(planned, store.live.edited(planned.apply))))
+        operation.note_change()
+        operation.remedy, load = unfinished.write_note(host, new.name, self._arguments), store.describe_load()
+        try:
+            self._report(f"{new.name}: writing {disk.path}")
+            new_disk.fill(host, disk, new.image, Progress(host, self._report, f"{new.name}: writing").update)
+            machine = self._prepare_system(planned, machine)
+            # Until it is in the cluster its definition is in a file.
+            path = f"{FOLDER}/{new.name}.new.xml"
+            host.write(path, machine, mode=0o600)
+            operation.remedy = "it is made, and " + advise(f"kvmha guest add {path}", "adds it")
+        finally:
+            unfinished.remove_note(host, new.name)
+        held_disks.release([disk.resource])
+        store.read()
+        planned, is_admitted = self._plan_addition(machine), store.describe_load() == load
+        planned = planned.replace(also=self._require_media())
+        addition = add_planned(operation, store, planned, is_stopped=self._is_added_stopped, is_admitted=is_admitted)
+        safety.confirm_majority(host)
+        host.remove(path)
+        return addition
+
+    def create_in_pool(self) -> Addition:
+        """Make the guest on a new disk of a pool, or continue with that."""
+        host, store, new = self._host, self._store, self.new
+        guest = PoolGuest(self._operation, store, new.name, "create", self._arguments, new.fields)
+        guest.pools.storage(new.pool)
+        guest.hold_disks()
+        password = ", its password" * ("password-file" in new.login)
+        guest.set_source(f"its image{password} or a file for cloud-init", self._query_stamp())
+        if added := guest.find_added():
+            self.is_installing = boot_order.has_installer(change.read_kept_text(store.live, new.name))
+            if self.is_installing and self._operation.proceed(by_transaction=True):
+                self._listen(effective_params(store.live.records, new.name), ())
+            return added
+        _refuse_unusable_node(host, new)
+        image_format, image_size = new_disk.read_image(host, new)
+        new_disk.refuse_larger_image(new, image_size, new.pool_size)
+        needed = new_disk.measure_data(host, new.image, image_format) if new.image else 0
+        machine = _make_fitting_machine(store, new, virt_install.STAND_IN, "raw", is_file=True)
+        (target,) = parse_hard_disks(machine)
+        guest.plan([DiskOrder(target=target, size=new.pool_size, pool=new.pool, needed=needed)])
+        planned = guest.check(machine)
+        if not guest.is_filled:
+            self._plan_boot(planned)
+        if not self._operation.proceed():
+            store.report_definition(planned)
+            guest.report_disks()
+            if not guest.is_filled:
+                self._report_boot()
+            return Addition(guest=new.name, result="added")
+        guest.reserve()
+        guest.make()
+        machine, (disk,) = guest.define(machine), guest.disks
+        if not guest.is_filled:
+            if new.image:
+                self._report(f"{new.name}: writing {disk.source}")
+                progress = Progress(host, self._report, f"{new.name}: writing")
+                copy_disk(
+                    host, DiskImage(path=new.image, image_format=image_format),
+                    guest.pools.storage(disk.pool).image(disk), image_size, on_progress=progress.update,
+                )  # fmt: skip
+            machine = self._prepare_system(planned, machine)
+            if new.iso and not self.is_installing:
+                guest.mark_filled()
+        return guest.add(machine, is_stopped=self._is_added_stopped, also=self._require_media())
+
+    def _plan_addition(self, machine: str) -> GuestChange:
+        store, new = self._store, self.new
+        return change.plan_addition(
+            store.host, store.live, store.described, machine, new.fields, source=new.name, author=store.options.author
+        )
+
+    def _query_stamp(self) -> str:
+        """Return a word that is another one once the image or the seed has changed; nothing if that is not known."""
+        host, path = self._host, self.new.image or self.new.iso
+        try:
+            # Each node's copy of an image has another time, and its path has its digest.
+            file: list[object] = [path] if catalog.name_image(path) else [host.size(path), host.changed_at(path)]
+            # The cluster keeps the digest of this word, so a password counts by its file's time, and not by its text.
+            if password := self.new.login.get("password-file"):
+                file = [*file, host.changed_at(password)] if password != "-" else []
+        except OSError:
+            return ""
+        return repr((*file, self._seed.describe())) if file else ""
+
+    def _plan_boot(self, planned: GuestChange) -> None:
+        """Decide where the guest boots first: with an installer in the cluster, if all its nodes can have that."""
+        store, new = self._store, self.new
+        if new.iso:
+            nodes = safety.list_online(store.status, planned.guest.nodes)
+            uris = installation.list_uris(self._host, _render_params(planned), nodes)
+            self._unshared = install_media.list_unshared(self._host, new, uris)
+            obstacle = install_media.find_obstacle(store, new, self._unshared) if self._unshared else ""
+            self.is_installing = not obstacle
+            problem = f"{new.name}: {', '.join(self._unshared)}: cannot be copied to all nodes"
+            if obstacle and self._listeners is None:
+                raise UserError(f"{problem}, as --no-wait needs: {obstacle}")
+            if obstacle:
+                store.options.warn(f"{problem}, so the guest is installed here, outside the cluster: {obstacle}")
+        if self._boots_outside:
+            first_boot.refuse_no_memory(self._host, new.name, new.memory_mib)
+
+    def _report_boot(self) -> None:
+        name = self.new.name
+        for field in self._unshared if self.is_installing else ():
+            image = install_media.name_copy(name, field)
+            self._report(f"{name}: {getattr(self.new, field)} would be copied to all nodes, as the image {image}")
+        if self.is_installing:
+            self._report(f"{name}: would be installed in the cluster, through its console")
+        elif self._boots_outside:
+            self._report(f"{name}: would boot once outside the cluster, until it powers itself off")
+
+    def _prepare_system(self, planned: GuestChange, machine: str) -> str:
+        """Make the first boot, or all that an installation in the cluster needs; return the cluster's definition."""
+        if self.is_installing:
+            self.new = install_media.copy_files(self._store, self.new, self._unshared)
+            self._listen(_render_params(planned), planned.guest.nodes)
+            return install_media.with_media(machine, self.new)
+        if self._boots_outside:
+            with_drivers = install_media.with_media(machine, self.new, has_installer=False)
+            _boot_once(self._store, self.new, with_drivers if self.new.iso else machine, self._seed, self._timeout_s)
+            _copy_firmware(self._store, planned, machine)
+        return machine
+
+    def _listen(self, params: Mapping[str, str], nodes: Sequence[str]) -> None:
+        if self._listeners is not None:
+            status, name = self._store.status, self.new.name
+            uris = installation.list_uris(self._host, params, nodes or [node.name for node in status.nodes])
+            for node in self._listeners.start(uris, safety.list_online(status, nodes)):
+                remedy = advise(
+                    f"kvmha guest cdrom {name} --eject",
+                    condition="if this command still waits after the installation, run",
+                )
+                self._store.options.warn(
+                    with_remedy(f"{name}: libvirt on {node} does not report the end of the installation", remedy)
+                )
+
+    def _require_media(self) -> tuple[Callable[[cib.Element], None], ...]:
+        paths = (self.new.iso, self.new.drivers) if self.is_installing else ()
+        return tuple(functools.partial(catalog.require, path) for path in paths)
+
+
+def _render_params(planned: GuestChange) -> Mapping[str, str]:
+    """Return the parameters that a new guest's resource gets; they say how the libvirt of other nodes is reached."""
+    rendered = cib.parse(render.render_guests(planned.after))
+    return rendered.effective(change.find_guest(rendered, planned.name)).params
+
+
+def _refuse_missing_programs(host: Host, new: NewGuest) -> None:
+    is_needed = {xorriso.PROGRAM: new.has_seed, openssl.PROGRAM: "password-file" in new.login}
+    needed = [program for program in PACKAGES if is_needed.get(program, True)]
+    missing = [program for program in needed if host.which(program) is None]
+    if missing:
+        packages = (PACKAGES[program] for program in missing)
+        raise UserError(f"not installed: {', '.join(missing)}", advise_install(host.which, *packages))
+
+
+def _refuse_unusable_node(host: Host, new: NewGuest) -> None:
+    if new.network != "none" and not host.exists(f"/sys/class/net/{new.network}"):
+        raise UserError(f"{new.name}: network: no such bridge on {host.name()}: {new.network}")
+
+
+def _make_fitting_machine(store: GuestStore, new: NewGuest, path: str, image_format: str, *, is_file: bool) -> str:
+    """Return the definition for the guest's system and its nodes. Raises UserError."""
+    if new.iso and not new.os:
+        new = new.replace(os=_choose_os(store, new))
+    chipset = guest_processor.choose_chipset(store, new.processor)
+    has_virtio = bool(new.drivers) and installer.has_virtio_drivers(store.host, new.drivers)
+    xml = _make_machine(store.host, new, path, image_format, is_file=is_file, chipset=chipset, has_virtio=has_virtio)
+    if has_virtio and virt_install.is_windows(xml):
+        store.options.report(f"{new.name}: its disk is virtio (in the installer, load viostor from the second drive)")
+    # virt-install takes each bridge for one of Linux.
+    if new.vlan or bridges.is_switch(store.host, new.network):
+        nodes = guest_processor.list_allowed(store, new.name, new.fields)
+        port, objections = guest_ports.plan_port(store, new.name, new.network, new.vlan, nodes=nodes)
+        store.refuse(objections)
+        xml = interfaces.connect(xml, interfaces.list_interfaces(xml)[0].mac, port)
+    xml = guest_processor.fit_new_guest(store, new.name, xml, new.processor, new.fields)
+    return node_offers.fit_to_nodes(store, new.name, xml, new.fields, is_windows=virt_install.is_windows(xml))
+
+
+def _choose_os(store: GuestStore, new: NewGuest) -> str:
+    guessed = installer.guess(store.host, new.iso)
+    # libosinfo takes the installer of Windows 10 for that of 11, which needs UEFI.
+    is_overruled = guessed == installer.WINDOWS and new.firmware == "bios"
+    if not is_overruled and (detected := installer.detect(store.host, new.iso)):
+        return detected
+    other = "os=generic if it finds no disk" if guessed == installer.LINUX else "os=win11 for UEFI and a TPM"
+    store.options.report(f"{new.name}: its installer looks like {guessed} (if that is wrong, give os=; use {other})")
+    return guessed
+
+
+def _make_machine(
+    host: Host, new: NewGuest, path: str, image_format: str, *, is_file: bool, chipset: str = "",
+    has_virtio: bool = False,
+) -> str:  # fmt: skip
+    """Return the definition with what stays the same at every start, and its empty drives. Raises UserError."""
+    argv = virt_install.make_argv(
+        new.name, memory_mib=new.memory_mib, vcpus=new.vcpus, network=new.network,
+        osinfo=new.os or installer.LINUX, firmware=new.firmware,
+        has_secure_boot=new.has_secure_boot, has_tpm=new.has_tpm, has_virtio=has_virtio,
+    )  # fmt: skip
+    # Secure Boot has named its own.
+    argv += ("--machine", chipset) if chipset and "--machine" not in argv else ()
+    try:
+        xml = virt_install.make_definition(host, argv, path, disk_format=image_format, is_file=is_file)
+    except CommandError as error:
+        raise UserError(f"{new.name}: {error}") from None
+    if new.firmware == "bios" and NVRAM in parse_paths(xml):
+        raise UserError(f"{new.name}: firmware: {new.os} needs UEFI (leave firmware out)")
+    xml = drives.add_drive(xml)[0] if new.drivers else xml
+    xml = new_machine.with_panic_device(xml)
+    return definition.complete(host, sizes.with_room(xml))[0]
+
+
+def _boot_once(store: GuestStore, new: NewGuest, machine: str, seed: Seed, timeout_s: float) -> None:
+    """Boot the guest with the seed or the installer until it powers itself off. Raises CommandError."""
+    host, identity = store.host, parse_identity(machine.encode())
+    medium = new.iso or first_boot.make_seed(host, identity, seed.list_files(machine))
+    console = f"kvmha guest console {new.name} --vnc, on this node"
+    store.options.report(f"{new.name}: first boot" + (f"; install it now: {console}" if new.iso else ""))
+    try:
+        xml = (virt_install.with_installer if new.iso else virt_install.with_seed)(machine, medium)
+        first_boot.run(host, identity, xml, timeout=timeout_s)
+    finally:
+        if not new.iso:
+            host.remove(medium)
+
+
+def _copy_firmware(store: GuestStore, planned: GuestChange, machine: str) -> None:
+    """Give the other nodes the UEFI variables and the TPM of the first boot: this one may be lost before the next."""
+    host, name, files = store.host, planned.name, find_local_paths(store.host, machine)
+    if not files:
+        return
+    peer_uri = functools.partial(libvirt_uri, _render_params(planned))
+    firmware = GuestFirmware(host, name, parse_identity(machine.encode()).uuid, files, peer_uri=peer_uri)
+    try:
+        lacking = firmware.copy_own(is_trusted=True)
+    except (CommandError, OSError) as error:
+        # That is no reason to install the guest again: the agent copies them when it runs.
+        lacking = {"the other nodes": str(error)}
+    for node, reason in lacking.items():
+        store.options.warn(f"{name}: no copy of its {firmware.what} on {node}: {reason}")

@@ -1,0 +1,171 @@
+"""The login and the addresses of a new guest: read from its fields, and written as cloud-init reads them.
+
+Invariant: the password leaves this process only as a hash, in the seed.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import ipaddress
+import re
+
+import yaml
+
+from kvmha.actions.command_frame.secret_input import read_secret
+from kvmha.actions.guest_config.machine_fields import EXPECTED, not_valid
+from kvmha.errors import UserError, cannot_read
+from kvmha.record import Record
+from kvmha.tools import openssl
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from typing import Any
+
+    from kvmha.host import Host
+
+NETWORK_FIELDS = ("address", "gateway", "dns")
+
+FIELDS = ("user", "ssh-key", "password-file", *NETWORK_FIELDS)
+
+USER = re.compile(r"[a-z_][a-z0-9_.-]{0,31}")
+
+KEY = re.compile(r"(?:^|\s)((?:ssh|ecdsa|sk)-\S+)\s+([A-Za-z0-9+/]+=*)(?:\s|$)")
+"""Type and content of a line of authorized_keys, where options may stand before them (sshd(8))."""
+
+RESOLVERS = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
+
+
+class FirstLogin(Record):
+    """What cloud-init is to set up; what is empty stays as the image has it."""
+
+    user: str = ""
+    keys: tuple[str, ...] = ()
+    has_password: bool = False
+    addresses: tuple[str, ...] = ()
+    gateways: tuple[str, ...] = ()
+    name_servers: tuple[str, ...] = ()
+
+
+def read(host: Host, name: str, values: Mapping[str, str]) -> FirstLogin:
+    """Return the login that the FIELDS among these values describe. Raises UserError."""
+    if not USER.fullmatch(values.get("user", "root")):
+        raise not_valid(name, "user", values["user"])
+    addresses = _parse_list(name, "address", values, _parse_address) if values.get("address") != "dhcp" else []
+    gateways, servers = (_parse_list(name, field, values, ipaddress.ip_address) for field in ("gateway", "dns"))
+    for field in ("gateway", "dns"):
+        if field in values and not addresses:
+            raise UserError(f"{name}: {field}: only with a fixed address (add address=, such as 192.0.2.7/24)")
+    for gateway in gateways:
+        own = [each for each in addresses if each.version == gateway.version]
+        is_near = any(gateway in each.network or gateway.is_link_local for each in own)
+        if not is_near or gateway in (each.ip for each in own):
+            networks = ", ".join(str(each.network) for each in addresses)
+            raise UserError(f"{name}: gateway: not valid: {gateway} (expected another address in {networks})")
+    if len({gateway.version for gateway in gateways}) < len(gateways):
+        raise not_valid(name, "gateway", values["gateway"])
+    return FirstLogin(
+        user=values.get("user", ""), keys=_read_keys(host, name, values["ssh-key"]) if "ssh-key" in values else (),
+        has_password="password-file" in values, addresses=tuple(map(str, addresses)),
+        gateways=tuple(map(str, gateways)), name_servers=tuple(map(str, servers)),
+    )  # fmt: skip
+
+
+def read_password(host: Host, name: str, path: str) -> str:
+    """Return the hash of the password in a file, or for - on standard input. Raises UserError, CommandError."""
+    password = read_secret(host, path, f"{name}: password-file", "password", asks_twice=True)
+    if len(password.encode()) > openssl.PASSWORD_BYTES:
+        raise UserError(f"{name}: password-file: too long (expected at most {openssl.PASSWORD_BYTES} bytes)")
+    return openssl.hash_password(host, password)
+
+
+def _parse_address(text: str) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface:
+    address = ipaddress.ip_interface(text)
+    network = address.network
+    is_edge = network.num_addresses > 2 and address.ip in (network.network_address, network.broadcast_address)
+    if "/" not in text or "%" in text or address.is_multicast or (is_edge and address.version == 4):
+        raise ValueError(text)
+    return address
+
+
+def _parse_list(name: str, field: str, values: Mapping[str, str], parse: Callable[[str], Any]) -> list[Any]:
+    try:
+        return [parse(word) for word in re.split(r"[,\s]+", values[field].strip())] if field in values else []
+    except ValueError:
+        raise not_valid(name, field, values[field]) from None
+
+
+def _read_keys(host: Host, name: str, value: str) -> tuple[str, ...]:
+    """Return the public keys of a file, or of the value itself. No message has their text: it may be a private key."""
+    try:
+        text = value if KEY.search(value) or "PRIVATE KEY" in value else host.read_user_text(value)
+    except OSError as error:
+        raise cannot_read(f"{name}: ssh-key", error, f"expected {EXPECTED['ssh-key']}") from None
+    if "PRIVATE KEY" in text:
+        raise UserError(f"{name}: ssh-key: is a private key (expected the public one, whose file ends with .pub)")
+    keys = tuple(line.strip() for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#"))
+    if not keys or not all(map(_is_key, keys)):
+        raise UserError(f"{name}: ssh-key: a line is not a complete public key (expected ssh-ed25519 AAAA...)")
+    return keys
+
+
+def _is_key(line: str) -> bool:
+    """Tell whether a line has a key that is not cut off: strings with their lengths, its type first (RFC 4253, 6.6)."""
+    match = KEY.search(line)
+    try:
+        rest, parts = base64.b64decode(match[2]) if match else b"", []
+    except ValueError:
+        return False
+    while len(rest) >= 4 + (size := int.from_bytes(rest[:4], "big")):
+        parts.append(rest[4 : 4 + size])
+        rest = rest[4 + size :]
+    return match is not None and not rest and len(parts) > 1 and parts[0] == match[1].encode()
+
+
+def format_user_data(login: FirstLogin, password_hash: str) -> str:
+    """Return the part of the user-data for the login; nothing if it has none. The user is the image's own, renamed."""
+    settings: dict[str, object] = {}
+    if login.user:
+        # useradd refuses a user whose group is there already, as admin is on Ubuntu, unless it is named.
+        settings["user"] = {"name": login.user, "primary_group": login.user}
+    if login.user == "root":
+        settings["disable_root"] = False
+    if login.keys:
+        settings["ssh_authorized_keys"] = list(login.keys)
+    if password_hash:
+        # Beside a key the password is for the console alone.
+        settings.update(password=password_hash, chpasswd={"expire": False}, ssh_pwauth=not login.keys)
+    return f"#cloud-config\n{yaml.safe_dump(settings, width=1 << 20)}" if settings else ""
+
+
+def refuse_overlap(name: str, own: str, path: str, user_data: str) -> None:
+    """Raise UserError for a setting that both parts have: cloud-init would drop one of them."""
+    for setting in yaml.safe_load(own) or ():
+        if re.search(rf"^{setting} *:", user_data, re.MULTILINE):
+            problem = f"{path} sets {setting}, and so does user=, ssh-key= or password-file="
+            raise UserError(f"{name}: user-data: {problem} (leave one of them out)")
+
+
+def find_name_servers(host: Host) -> tuple[str, ...]:
+    """Return the name servers of this node that a guest can reach too."""
+    for path in RESOLVERS:
+        with contextlib.suppress(OSError, ValueError):
+            words = re.findall(r"^nameserver\s+([0-9a-fA-F.:]+)\s*$", host.read(path), re.MULTILINE)
+            if servers := tuple(word for word in words if not ipaddress.ip_address(word).is_loopback):
+                return servers
+    return ()
+
+
+def format_network_config(login: FirstLogin, mac: str) -> str:
+    """Return the addresses of the interface with a MAC address, in version 1, which every system takes."""
+    subnets, gateways = [], {":" in gateway: gateway for gateway in login.gateways}
+    for address in login.addresses:
+        subnet: dict[str, object] = {"type": "static6" if ":" in address else "static", "address": address}
+        if gateway := gateways.pop(":" in address, ""):
+            subnet["gateway"] = gateway
+        subnets.append(subnet)
+    if login.name_servers:
+        subnets[0]["dns_nameservers"] = list(login.name_servers)
+    interface = {"type": "physical", "name": "eth0", "mac_address": mac, "subnets": subnets}
+    return str(yaml.safe_dump({"version": 1, "config": [interface]}))

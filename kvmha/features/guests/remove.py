@@ -1,0 +1,178 @@
+"""Remove a guest from the cluster: stopped first, while the cluster still knows how. Its disks stay.
+
+Those of pools begin their seven days, after which kvmha pool prune deletes them.
+"""
+
+from __future__ import annotations
+
+from kvmha.actions.admission import safety
+from kvmha.actions.command_frame import unfinished
+from kvmha.actions.command_frame.frame import UnfinishedError, operate
+from kvmha.actions.guest_config import live_description, resource_change
+from kvmha.actions.guest_config.change import find_guest, read_definitions
+from kvmha.actions.guest_config.guest_store import claim_guests, query_cluster
+from kvmha.actions.pools.cluster_pools import ClusterPools
+from kvmha.cluster.description import stored_description
+from kvmha.errors import UserError
+from kvmha.features.guests import FOLDER, overview
+from kvmha.policy import firmware_copies
+from kvmha.policy.pool_users import is_named
+from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
+from kvmha.tools.domain import graphics_passwords, parse_identity
+from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker.cib import disk_records, kept_stopped, own_properties, pool_disks
+from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.actions.guest_config.guest_store import ChangeOptions
+    from kvmha.cluster.description.fields import ClusterDescription
+    from kvmha.host import Host
+    from kvmha.policy.pools import PoolDisk
+    from kvmha.tools.pacemaker.cib import Element
+
+
+IDLE_TIMEOUT_S = 600.0
+"""Seconds for the cluster to stop a guest: its own timeout may be long."""
+
+
+class Removal(Record):
+    """What was removed."""
+
+    name: str
+    definition: str
+    """The file with its definition; empty if none was found."""
+    constraints: tuple[str, ...]
+    pool_disks: tuple[str, ...] = ()
+    """The disks of pools that have no guest any more."""
+
+
+def remove_guest(host: Host, name: str, options: ChangeOptions) -> Removal:
+    """Stop a guest, keep its definition in a file, and remove it from the cluster. Raises UserError, CommandError."""
+    with claim_guests(host, options, name) as (operation, store):
+        live, described, seen = store.live, store.described, store.status.resource(name)
+        resource, stored = find_guest(live.records, name), read_definitions(live.root)
+        if seen is not None and seen.nodes and not seen.is_managed:
+            raise _still_running_error(name, seen.nodes, "not managed")
+        domain, path = overview.domain_name(resource), resource.params.get("config", "")
+        # A run that was interrupted may have left a definition that the guest does not start from.
+        is_kept = bool(resource.params.get("definition"))
+        if is_kept and domain in stored:
+            path = _definition_path(domain)
+        pools = ClusterPools(host, live.records, described, store.status, options.report)
+        unused = _find_own_pool_disks(live, name)
+        removed = list(_remove_from_configuration(host, live.copy_tree(), name, domain, described))
+
+        def edit(root: Element) -> None:
+            if is_kept:
+                # Its stop may have taken over disks that had moved.
+                _write_definition(host, root, domain)
+            removed[:] = _remove_from_configuration(host, root, name, domain, described)
+            for disk in unused:
+                pools.give_up(root, disk)
+
+        if operation.proceed(by_transaction=True):
+            options.report(f"{name}: stopping it")
+            if is_kept:
+                _write_definition(host, live.root, domain)
+            _stop_guest(operation, host, name)
+            cib.apply_edit(host, edit)
+    disks = tuple(disk.name for disk in unused)
+    return Removal(name=name, definition=path, constraints=tuple(removed), pool_disks=disks)
+
+
+def forget_unfinished(host: Host, name: str, options: ChangeOptions) -> bool:
+    """Forget a guest that never finished its first boot, and tell whether it is one."""
+    if (
+        all(work.guest != name for work in unfinished.read_notes(host))
+        or query_cluster(host).records.resource(name) is not None
+    ):
+        return False
+    with operate(host, options.command, name, is_dry_run=options.is_dry_run) as operation:
+        if operation.proceed():
+            unfinished.remove_note(host, name)
+    return True
+
+
+def _find_own_pool_disks(live: cib.Document, name: str) -> tuple[PoolDisk, ...]:
+    """Return the disks of pools that a guest's definition names, and no other that the cluster keeps."""
+    disks, stored = pool_disks.read(live.records), read_definitions(live.root)
+    resource = find_guest(live.records, name)
+    own = stored.pop(overview.domain_name(resource), None)
+    if not disks or own is None or not resource.params.get("definition"):
+        # For any other guest kvmha pool prune finds it out.
+        return ()
+    named = (disk for disk in disks.values() if is_named(disk, own.xml))
+    return tuple(disk for disk in named if not any(is_named(disk, other.xml) for other in stored.values()))
+
+
+def _remove_from_configuration(
+    host: Host, root: Element, name: str, domain: str, described: ClusterDescription | None
+) -> tuple[str, ...]:
+    """Remove all that a configuration has about a guest; return the ids of the constraints made by hand that go too."""
+    definitions = read_definitions(root)
+    if domain in definitions:
+        disk_records.remove(root, parse_identity(definitions[domain].xml.encode()).uuid)
+        cib_definitions.write(root, {other: kept for other, kept in definitions.items() if other != domain})
+    live = cib.read_records(root)
+    base = live_description.describe(host, live) if described is None else described
+    before = live_description.with_live_disks(live_description.with_live_guests(base, live), live)
+    resource_change.ResourceChange(name, before, resource_change.without_guest(before, name)).apply(root)
+    own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(name))
+    _keep_drbd_exclusions(root, name)
+    constraints = resource_change.remove_resource(root, name)
+    stored_description.remove_guest(root, name)
+    return constraints
+
+
+def _keep_drbd_exclusions(root: Element, name: str) -> None:
+    """Have the constraints of DRBD's fence handler name no guest: the replica that they exclude is still behind."""
+    for location in root.findall("configuration/constraints/rsc_location"):
+        if location.get("rsc") == name and location.get("id", "").startswith("drbd-fence-"):
+            del location.attrib["rsc"]
+            location.set("rsc-pattern", "^$")
+
+
+def _definition_path(domain: str) -> str:
+    return f"{FOLDER}/{domain}.xml"
+
+
+def _write_definition(host: Host, root: Element, domain: str) -> None:
+    """Write a definition, passwords included, to a file, if the configuration has it."""
+    kept = read_definitions(root).get(domain)
+    if kept is not None:
+        host.write(_definition_path(domain), graphics_passwords.put_back(kept.xml, kept.passwords), mode=0o600)
+
+
+def _still_running_error(name: str, nodes: tuple[str, ...], state: str) -> UserError:
+    return UserError(
+        f"{name}: not removed: it is on {', '.join(nodes)}, and is {state}", "see " + advise("kvmha status")
+    )
+
+
+def _stop_guest(operation: Operation, host: Host, name: str) -> None:
+    """Stop a guest. Raises UserError if it runs on; after that and any interruption the cluster runs it again.
+
+    Raises CommandError if quorum is lost: the other nodes may go on with the stop.
+    """
+    cib.apply_edit(host, lambda root: kept_stopped.stop_resources(root, [name]))
+    try:
+        crm_resource.wait_idle(host, timeout=IDLE_TIMEOUT_S)
+        cluster = safety.query_status(host)
+        status = cluster.resource(name)
+        if status is not None and status.nodes:
+            if not cluster.is_quorate:
+                remedy = "once quorum is back, repeat the command; to keep the guest, run " + advise(
+                    f"kvmha guest start {name}"
+                )
+                raise UnfinishedError(with_remedy(f"{name}: not removed, and may be stopped: quorum is lost", remedy))
+            state = "not managed" if not status.is_managed else "still running after its stop"
+            raise _still_running_error(name, status.nodes, state)
+    except BaseException as error:
+        cib.apply_edit(host, lambda root: kept_stopped.cancel_removal(root, [name]))
+        operation.remedy = "it is not removed, and runs again if it did before; the same command removes it"
+        if isinstance(error, UserError):
+            operation.note_reverted()
+        raise

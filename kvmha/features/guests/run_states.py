@@ -1,0 +1,53 @@
+"""What guests do, for the commands that do not gather the whole status."""
+
+from __future__ import annotations
+
+from kvmha.actions.status.guest_waits import query_wait
+from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state.guest_processes import query_status
+from kvmha.cluster.state.node_domains import NodeDomains
+from kvmha.cluster.state.resources import find_failed_migrations
+from kvmha.host import CommandError
+from kvmha.policy import run_state
+from kvmha.policy.cluster_snapshot import REDUCED
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import guest_order, node_status
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+
+
+def gather_run_states(
+    host: Host, live: cib.Document, status: ClusterStatus, *, only: str = ""
+) -> dict[str, tuple[str, str]]:
+    """Return each guest's run state with its reason; with ``only``, libvirt is asked on that guest's node alone."""
+    answers = NodeDomains().query(host, live.records, status, only=only)
+    remarks: dict[str, list[tuple[str, str]]] = {}
+    for failure in (each for each in node_status.failed_operations(live.root) if each.rc in REDUCED):
+        remarks.setdefault(failure.resource, []).append((failure.node, failure.reason))
+    migrations = find_failed_migrations(node_status.operation_results(live.root))
+    after, lost = guest_order.read_after(live.records), {node.name for node in status.nodes if not node.is_online}
+    states = {}
+    for seen in (each for each in status.resources if each.agent.replace("::", ":") in GUEST_AGENTS):
+        guest = run_state.ClusterGuest(
+            name=seen.name, nodes=seen.nodes, pending=seen.pending, is_failed=seen.is_failed,
+            is_lost=bool(seen.nodes) and lost.issuperset(seen.nodes), is_blocked=seen.is_blocked,
+            has_failed_migration=seen.name in migrations and len(seen.nodes) > 1,
+            remark=run_state.find_remark(remarks.get(seen.name, ()), seen.nodes),
+        )  # fmt: skip
+        state, remark = run_state.judge_run_state(guest, answers)
+        may_wait = seen.nodes and after.get(seen.name) and only in ("", seen.name)
+        wait = query_wait(host, seen.name, seen.nodes[0], state, answers) if may_wait else ""
+        states[seen.name] = (run_state.WAITING, f"it {wait}") if wait else (state, remark)
+    return states
+
+
+def query_standstill(host: Host, name: str) -> str:
+    """Return the run state of a guest that the cluster has started and that does not execute; else nothing."""
+    try:
+        state = gather_run_states(host, cib.query_document(host), query_status(host), only=name).get(name, ("", ""))[0]
+    except CommandError:
+        return ""
+    return state if state in run_state.STANDSTILLS else ""

@@ -1,0 +1,194 @@
+"""Change the definition that the cluster keeps of a guest: by values, by a file, or in an editor."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import shlex
+
+from kvmha.actions.admission import definition, safety
+from kvmha.actions.command_frame.frame import SAME_COMMAND
+from kvmha.actions.guest_config import change, guest_processor
+from kvmha.actions.guest_config.guest_store import claim_guests, query_cluster
+from kvmha.actions.guest_config.machine_fields import join_units, parse_memory, parse_vcpus
+from kvmha.errors import UserError
+from kvmha.features.guests import FOLDER, overview, resize
+from kvmha.policy.claims import CONTROL
+from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
+from kvmha.tools.domain import addresses, boot_order, differences, sizes
+from kvmha.tools.guest_images import virt_xml
+from kvmha.tools.pacemaker import cib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.actions.guest_config.change import GuestChange
+    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
+    from kvmha.features.guests.overview import GuestOverview
+    from kvmha.host import Host
+
+SIZES = {"memory": (parse_memory, sizes.set_memory), "vcpu": (parse_vcpus, sizes.set_vcpus)}
+"""Fields of a guest that are in its definition: how each is read, and how it is written there."""
+
+BOOT = "boot"
+
+EDITORS = ("sensible-editor", "vi")
+
+
+class Update(Record):
+    """A guest after a change; in a dry run, the guest as it is."""
+
+    guest: GuestOverview
+    is_changed: bool
+    error: str = ""
+    """Why it does not run although it should."""
+
+
+def store_definition(
+    operation: Operation, store: GuestStore, name: str, xml: str, *, source: str, assignments: Sequence[str] = (),
+    objections: Sequence[str] = (),
+) -> Update:  # fmt: skip
+    """Give a claimed guest this definition; messages call it ``source``. Raises UserError, CommandError."""
+    host, reason = store.host, ""
+    planned = change.plan_update(
+        host, store.live, store.described, name, xml, source=source, author=store.options.author,
+        assignments=assignments,
+    )  # fmt: skip
+    is_changed = store.check(planned, objections=objections)
+    if is_changed:
+        store.report_definition(planned)
+        if operation.proceed(by_transaction=True):
+            store.write(planned)
+            operation.remedy = "the change is stored; " + advise(
+                f"kvmha guest undo {name}", "restores the earlier definition"
+            )
+            _node, reason = store.wait_for_start(name)
+            operation.end(bool(reason))
+        else:
+            _report_changes(planned, store.options)
+    return _query_update(host, name, is_changed=is_changed).replace(error=reason)
+
+
+def _report_changes(planned: GuestChange, options: ChangeOptions) -> None:
+    """Report what would differ in the definition and in the fields."""
+    assert planned.previous is not None
+    lines = differences.describe_differences(planned.previous.xml, planned.stored.xml)
+    for line in (*lines, *(f"{place}: {value}" for place, value in planned.fields.items())):
+        options.report(f"    {line}")
+
+
+def _query_update(host: Host, name: str, *, is_changed: bool) -> Update:
+    guest = overview.query_guest(host, cib.query_document(host), safety.query_status(host), name)
+    return Update(guest=guest, is_changed=is_changed)
+
+
+def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOptions) -> Update:
+    """Change sizes, processor, machine type, boot order, fields, and what virt-xml can change."""
+    start = next((number for number, text in enumerate(changes) if text.startswith("-")), len(changes))
+    assignments, virt_options = changes[:start], changes[start:]
+    if not changes:
+        raise UserError(f"{name}: nothing to set (expected memory=4G, vcpu=4, or -- and options of virt-xml)")
+    pairs = [(assignment, *assignment.partition("=")[::2]) for assignment in join_units(assignments)]
+    values = {field: value for _assignment, field, value in pairs if field in SIZES}
+    processor = {field: value for _assignment, field, value in pairs if field in guest_processor.FIELDS}
+    fields = [assignment for assignment, field, _value in pairs if field not in (*SIZES, *processor, BOOT)]
+    foreign = [option for option in virt_options if option.partition("=")[0] in virt_xml.DOMAIN_OPTIONS]
+    if foreign or (virt_options and not virt_options[0].startswith("--")):
+        raise UserError(
+            f"{(foreign or virt_options)[0]}: cannot be used here (expected options that change the definition)"
+        )
+    # Values may be passwords.
+    details = " ".join((*(field for _assignment, field, _value in pairs), *virt_options[:1])).partition("=")[0]
+    with claim_guests(host, options, name, kind=CONTROL, details=details) as (operation, store):
+        xml = set_sizes(name, change.read_kept_text(store.live, name), values)
+        xml = guest_processor.set_values(store, name, xml, processor, fields)
+        xml = virt_xml.change(host, xml, virt_options) if virt_options else xml
+        for order in (value for _assignment, field, value in pairs if field == BOOT):
+            xml = _set_boot_order(name, xml, order)
+        update = store_definition(operation, store, name, xml, source=name, assignments=fields)
+        if not values or not update.guest.node:
+            return update
+        operation.remedy, live = SAME_COMMAND, store.live
+        if operation.proceed():
+            # What the cluster counts now: an older node may have changed it since.
+            live = cib.query_document(host)
+            xml = change.read_kept_text(live, name)
+        params = change.find_guest(live.records, name).params
+        if not resize.grow_running(host, name, params, update.guest.node, xml, values, options):
+            return update
+        return _query_update(host, name, is_changed=True).replace(error=update.error)
+
+
+def set_sizes(name: str, xml: str, values: Mapping[str, str]) -> str:
+    """Return a definition with the memory and vcpu that are among these values. Raises UserError."""
+    for field, (parse, write) in SIZES.items():
+        try:
+            xml = write(xml, parse(name, values[field])) if field in values else xml
+        except sizes.SizeError as error:
+            raise UserError(
+                f"{name}: {field}: {error}", "change it with " + advise(f"kvmha guest edit {name}")
+            ) from None
+    return xml
+
+
+def _set_boot_order(name: str, xml: str, text: str) -> str:
+    """Return a definition with a boot order such as sda,vda. Raises UserError."""
+    names, known = [word.strip().lower() for word in text.split(",")], boot_order.list_bootable(xml)
+    if not {*names} <= {*known} or len({*names}) < len(names):
+        expected = f"some of {', '.join(known)}, with commas, each once" if known else "a guest with a disk"
+        raise UserError(f'{name}: {BOOT}: not valid: "{text}" (expected {expected})')
+    return boot_order.with_order(xml, names)
+
+
+def store_file(host: Host, name: str, path: str, options: ChangeOptions) -> Update:
+    """Give a guest the definition in a file. Raises UserError, CommandError."""
+    with claim_guests(host, options, name, kind=CONTROL, details=path) as (operation, store):
+        return store_definition(operation, store, name, definition.read_file(host, path), source=path)
+
+
+def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
+    """Have a person edit the definition, without a claim; the text is kept in a file if it cannot be stored."""
+    live = query_cluster(host)
+    kept, before = change.read_kept_definition(live, name), change.read_kept_text(live, name)
+    if options.is_dry_run:
+        remedy = f"run kvmha guest show {name} --xml > FILE, edit FILE, then repeat this command with FILE"
+        raise UserError(f"--dry-run: needs FILE, since the editor's text would be lost ({remedy})")
+    # A text that could not be stored is there until somebody removes it.
+    paths = (f"{FOLDER}/{name}.mine{number}.xml" for number in itertools.chain([""], itertools.count(2)))
+    path = next(path for path in paths if not host.exists(path))
+    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or next(filter(host.which, EDITORS), EDITORS[-1])
+    command = _split_command(editor)
+    host.write(path, before, mode=0o600)
+    code = host.run_interactive(*command, path)
+    if code != 0:
+        raise UserError(f"{editor}: exited with {code} (nothing was changed; your text is in {path})")
+    text = definition.read_file(host, path)
+    if text == before:
+        host.remove(path)
+        return _query_update(host, name, is_changed=False)
+    problem = with_remedy(f"your text is in {path}", advise(f"kvmha guest edit {name} {path}", "stores it"))
+    try:
+        with claim_guests(host, options, name, kind=CONTROL) as (operation, store):
+            now = change.read_definitions(store.live.root).get(definition.parse(before, name).name)
+            # Addresses that were added meanwhile are no change, and the text inherits them.
+            if now is None or now.replace(xml=kept.xml) != kept or now.xml != addresses.inherit(kept.xml, now.xml):
+                raise change.ChangedMeanwhile(name, now)
+            update = store_definition(operation, store, name, text, source=name)
+    except UserError as error:
+        raise UserError(f"{error}\n" + problem) from None
+    except Exception:
+        options.warn("kvmha: " + problem)
+        raise
+    host.remove(path)
+    return update
+
+
+def _split_command(text: str) -> list[str]:
+    """Return the words of a command as a shell splits them. Raises UserError."""
+    try:
+        return shlex.split(text)
+    except ValueError as error:
+        raise UserError(f"{text}: not a command: {error} (set EDITOR to one, such as 'code --wait')") from None

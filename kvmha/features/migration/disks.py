@@ -1,0 +1,254 @@
+"""The disks of a guest, as its node and a target have them: files and devices, and replicas on DRBD."""
+
+from __future__ import annotations
+
+import os
+
+from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, decision_journal
+from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.errors import UserError
+from kvmha.host import CommandError
+from kvmha.policy import disk_copy_plan, disk_places
+from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
+from kvmha.policy.failover import UP_TO_DATE_SCORE
+from kvmha.policy.migration_preflight import DrbdDisk
+from kvmha.storage.disks import find_disks
+from kvmha.storage.places import read_places_within
+from kvmha.tools import drbd
+from kvmha.tools.domain import DomainXmlError
+from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.start_needs import parse_start_needs
+from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.linux import stat
+from kvmha.tools.pacemaker.cib import disk_records
+from kvmha.tools.qemu import qemu_img
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterator, Mapping
+
+    from kvmha.features.migration.context import GuestResource, MigrationContext
+    from kvmha.host import Host
+    from kvmha.policy.disk_copy_plan import DiskCopyPlan
+    from kvmha.policy.guest import GuestIdentity
+    from kvmha.tools.domain.disks import Disk
+
+MISSING_FILES_TIMEOUT_S = 10.0
+"""Seconds to check whether files exist; one on storage that hangs takes all of them."""
+
+IMAGE_INFO_TIMEOUT_S = 30.0
+"""Seconds for qemu-img info of one image."""
+
+# ----------------------------------------------------------------------- files
+
+
+def plan_disk_copy(context: MigrationContext, guest: GuestResource, target: str) -> DiskCopyPlan:
+    """Return which disks are copied, and record that. Raises UserError with all reasons against a copy."""
+    view = gather_copy_view(context, guest, target)
+    plan = disk_copy_plan.plan_disk_copy(view)
+    reasons = "; ".join(reason.said for reason in plan.reasons)
+    if not context.is_dry_run:
+        decision_journal.record(
+            context.host,
+            "copy-disks",
+            {"view": view},
+            plan,
+            subject=f"migrate {view.guest} {view.target}",
+            summary=reasons or f"copies {', '.join(file.path for file in plan.files)}",
+            guests=(view.guest,),
+        )
+    if reasons:
+        raise UserError(reasons)
+    return plan
+
+
+def gather_copy_view(context: MigrationContext, guest: GuestResource, target: str) -> DiskCopyContext:
+    """Return what the plan of a disk copy is made from. Raises UserError if one of the nodes cannot be queried."""
+    xml, _state = guest.read_definition()
+    is_here = context.here == guest.source
+    names_by_folder: dict[str, tuple[str, ...] | None] = {}
+    free: dict[str, int | None] = {}
+    target_libvirt = guest.reusable_libvirt(target)
+    config = str(guest.param("config"))
+    files = tuple(_gather_file(context, disk) for disk in _local_disks(context.host, xml)) if is_here else ()
+    try:
+        for folder in sorted({os.path.dirname(path) for path in (config, *(file.path for file in files))}):
+            room = target_libvirt.read_folder(folder)
+            names_by_folder[folder] = room.names if room is not None else None
+            free[folder] = room.free_bytes if room is not None else None
+        has_definition = _has_definition(guest, target_libvirt.persistent_domain, names_by_folder)
+    except LibvirtError as error:
+        raise UserError(f"{guest.name}: disks cannot be copied to {target}: {error}") from None
+    files_with_target = tuple(file.replace(is_there=_is_on_target(file.path, names_by_folder)) for file in files)
+    return DiskCopyContext(
+        guest=guest.name,
+        source=guest.source,
+        target=target,
+        is_on_source=is_here,
+        files=files_with_target,
+        free_bytes=free,
+        has_definition=has_definition,
+    )
+
+
+def _local_disks(host: Host, xml: str) -> Collection[Disk]:
+    """Return the disks that are files or devices, each once. UEFI variables and the TPM follow by themselves."""
+    return {
+        disk.path: disk for disk in find_disks(host, xml) if disk.path and disk.image.kind in ("file", "block")
+    }.values()
+
+
+def _gather_file(context: MigrationContext, disk: Disk) -> DiskFile:
+    host, path, is_read_only = context.host, disk.path, not disk.is_written
+    try:
+        kind = host.kind(path)
+        if kind != "file":
+            return DiskFile(path=path, kind=kind, is_read_only=is_read_only)
+        facts = stat.query(host, path)
+        info = host.run(*qemu_img.info_argv(path, disk.image.image_format or "raw"), timeout=IMAGE_INFO_TIMEOUT_S).out
+    except (OSError, CommandError) as error:
+        raise UserError(f"{path}: cannot be read on this node: {error}") from None
+    return DiskFile(
+        path=path,
+        size=facts.size,
+        allocated=facts.allocated,
+        owner=(facts.mode, facts.user, facts.group),
+        is_read_only=is_read_only,
+        backing=qemu_img.parse_backing(info),
+    )
+
+
+def _is_on_target(path: str, names_by_folder: dict[str, tuple[str, ...] | None]) -> bool:
+    return os.path.basename(path) in (names_by_folder.get(os.path.dirname(path)) or ())
+
+
+def _has_definition(
+    guest: GuestResource, defined: Callable[[GuestIdentity], object], names_by_folder: dict[str, tuple[str, ...] | None]
+) -> bool:
+    if guest.param("definition"):
+        return True
+    if guest.param("domain"):
+        return defined(guest.identity) is not None
+    return _is_on_target(str(guest.param("config")), names_by_folder)
+
+
+def missing_files(context: MigrationContext, xml: str, target: str, *, except_for: Collection[str]) -> tuple[str, ...]:
+    """Return the files and devices of a definition that a target does not have; none if that cannot be checked.
+
+    Another node is checked by ssh, if root can log in there. ``except_for`` need not exist.
+    """
+    try:
+        files = {*parse_start_needs(xml).files, *(disk.path for disk in parse_disks(xml) if not disk.is_optional)}
+    except DomainXmlError:
+        return ()
+    paths = sorted(files - {"", *except_for})
+    if not paths:
+        return ()
+    argv = stat.absent_argv(tuple(paths))
+    try:
+        completed = context.access.run(target, *argv, timeout=MISSING_FILES_TIMEOUT_S, ok=None)
+    except CommandError:
+        return ()
+    return tuple(path for path in paths if path in completed.out.splitlines()) if completed.rc == 0 else ()
+
+
+def find_own_disks(context: MigrationContext, guest: GuestResource, xml: str, target: str) -> tuple[str, ...]:
+    """Return the disks of a guest that a target's agent would not start it from, by the cluster's record."""
+    records = disk_records.read(context.document.root)
+    names = map(disk_places.property_name, (guest.identity.uuid, guest.identity.name))
+    record = next(filter(None, map(records.get, names)), None)
+    if record is None or not xml or "--copy-storage" in guest.param("migrate_options"):
+        return ()
+    places = read_places_within(context.host, xml, MISSING_FILES_TIMEOUT_S)
+    return disk_places.find_other_disks(record, target, places if target == context.here else dict.fromkeys(places, ""))
+
+
+def disks_on_local_file_systems(context: MigrationContext, xml: str) -> dict[str, str]:
+    """Return the disks of a definition that are on a file system of this node alone, with its type."""
+    file_systems = {}
+    try:
+        disks = find_disks(context.host, xml)
+    except DomainXmlError:
+        return {}
+    for disk in disks:
+        if disk.image.kind != "file" or not disk.path or not disk.is_written:
+            continue
+        try:
+            kind = stat.local_file_system(context.host, disk.path)
+        except CommandError:
+            continue
+        if kind:
+            file_systems[disk.path] = kind
+    return file_systems
+
+
+# ------------------------------------------------------------------------ DRBD
+
+
+def promotion_scores(attributes: Mapping[str, str]) -> dict[str, int]:
+    """Return the promotion score of each DRBD resource that a node has one of; 0 if it is not a number."""
+    return {
+        name[len(PROMOTION_SCORE_PREFIX) :]: parse_score(text) or 0
+        for name, text in attributes.items()
+        if name.startswith(PROMOTION_SCORE_PREFIX)
+    }
+
+
+def up_to_date_resources(attributes: Mapping[str, str]) -> set[str]:
+    """Return the DRBD resources of which a node has an up-to-date replica, by its promotion scores."""
+    return {disk for disk, score in promotion_scores(attributes).items() if score >= UP_TO_DATE_SCORE}
+
+
+def gather_drbd_disks(
+    context: MigrationContext, guest: str, devices: list[str], *, source: str, target: str
+) -> tuple[DrbdDisk, ...]:
+    """Return the disks of a guest on DRBD; ``devices`` are the paths of its block devices."""
+    if context.here in (source, target):
+        return _query_drbd(context, devices, target)
+    node = context.status.node(target)
+    scores = promotion_scores(node.attributes) if node is not None else {}
+    return tuple(
+        DrbdDisk(
+            name=disk,
+            # A side that is up to date and has no peer has that score and no more (policy/promotion: Scores.alone).
+            is_connected=scores.get(disk) != UP_TO_DATE_SCORE,
+            disk_there="UpToDate" if scores.get(disk, 0) >= UP_TO_DATE_SCORE else "not known to be UpToDate",
+        )
+        for disk in sorted(set(_drbd_resources(context, guest)))
+    )
+
+
+def _drbd_resources(context: MigrationContext, guest: str) -> Iterator[str]:
+    """Yield the DRBD resources that a guest runs with, by DRBD's names."""
+    colocated = {pair.with_resource for pair in context.cib.colocations if pair.resource == guest}
+    for resource in context.cib.primitives():
+        effective = context.cib.effective(resource)
+        if effective.agent in (*DRBD_AGENTS, PRIMARY_AGENT) and {resource.id, resource.parent} & colocated:
+            yield effective.params.get("drbd_resource", "")
+
+
+def _query_drbd(context: MigrationContext, devices: list[str], target: str) -> tuple[DrbdDisk, ...]:
+    """Return the guest's disks as DRBD itself reports them; this node must be the source or the target."""
+    numbers = {path: _device_number(context.host, path) for path in devices}
+    minors = {minor: path for path, (major, minor) in numbers.items() if major == DRBD_MAJOR}
+    guest_disks: list[DrbdDisk] = []
+    for replica in drbd.replicas(context.host) if minors else ():
+        for minor in set(replica.minors) & set(minors):
+            peers = [peer for peer in replica.peers if peer.name == target or len(replica.peers) == 1]
+            if context.here == target:
+                disks = tuple(volume.disk for volume in replica.volumes)
+                is_connected = any(peer.connection == "Connected" for peer in replica.peers)
+            else:
+                disks = tuple(volume.disk for peer in peers for volume in peer.volumes)
+                is_connected = any(peer.connection == "Connected" for peer in peers)
+            worst = next((disk for disk in disks if disk != "UpToDate"), "UpToDate" if disks else "unknown")
+            guest_disks.append(DrbdDisk(name=minors[minor], is_connected=is_connected, disk_there=worst))
+    return tuple(guest_disks)
+
+
+def _device_number(host: Host, path: str) -> tuple[int, int]:
+    try:
+        return host.device_number(path)
+    except OSError:
+        return 0, 0

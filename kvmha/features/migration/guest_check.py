@@ -1,0 +1,101 @@
+"""Check a guest after its migration: it runs on the target only, its agent answers, and it is as fast as before."""
+
+from __future__ import annotations
+
+from kvmha.host import CommandError
+from kvmha.policy import guest_performance
+from kvmha.policy.service_check import is_address, select_probes
+from kvmha.record import MESSAGE_AS_SAID, Record
+from kvmha.tools.domain import has_connected_agent
+from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.network import service_probe
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.features.migration.context import GuestResource, MigrationContext
+    from kvmha.features.migration.pacemaker_move import PacemakerMove
+
+SCRIPT_TIMEOUT_S = 30.0
+
+SAMPLE_S = 2.0
+"""Seconds for which a guest's performance is measured, before its migration and after it."""
+
+
+class CheckResult(Record):
+    """The result of one check."""
+
+    code: str
+    is_well: bool
+    message: str
+
+    _json_keys = MESSAGE_AS_SAID
+
+
+def sample_performance(
+    context: MigrationContext, guest: GuestResource, node: str
+) -> guest_performance.PerformanceSample | None:
+    """Measure the performance of a guest for SAMPLE_S; None if libvirt does not know it."""
+    libvirt = guest.reusable_libvirt(node)
+    try:
+        first = libvirt.counters(guest.identity)
+        if first is None:
+            return None
+        context.host.sleep(SAMPLE_S)
+        return guest_performance.measure_performance(first, libvirt.counters(guest.identity))
+    except LibvirtError:
+        return None
+
+
+def compare_performance(
+    context: MigrationContext, move: PacemakerMove, before: guest_performance.PerformanceSample | None
+) -> tuple[CheckResult, ...]:
+    """Return the performance of a guest compared to that before; empty if it is not known."""
+    comparison = (
+        guest_performance.compare_performance(before, sample_performance(context, move.guest, move.target))
+        if before is not None
+        else None
+    )
+    return (
+        ()
+        if comparison is None
+        else (CheckResult(code="performance", is_well=not comparison.is_worse, message=comparison.said),)
+    )
+
+
+def check_guest(context: MigrationContext, move: PacemakerMove) -> tuple[CheckResult, ...]:
+    """Return the results of all checks that are possible from this node."""
+    guest, libvirt = move.guest, move.guest.libvirt(move.target)
+    results = []
+    try:
+        domain = libvirt.domain(guest.identity)
+        state = " ".join((domain.seen.state, domain.seen.reason)) if domain is not None else "no such domain"
+        is_running = domain is not None and domain.seen.state == "running"
+        results.append(CheckResult(code="runs", is_well=is_running, message=f"libvirt on {move.target}: {state}"))
+        left_over = guest.libvirt(move.source).domain(guest.identity)
+        if left_over is not None and left_over.is_active:
+            message = f"libvirt on {move.source}: still has an active copy"
+            results.append(CheckResult(code="left-over", is_well=False, message=message))
+        xml = libvirt.live_definition(guest.identity) or ""
+        if has_connected_agent(xml):
+            silence = libvirt.agent_error(guest.identity)
+            results.append(CheckResult(code="agent", is_well=not silence, message=silence or "guest agent: answers"))
+    except LibvirtError as error:
+        results.append(CheckResult(code="libvirt", is_well=False, message=f"not checked: {error}"))
+    # What the cluster's own deep monitor asks.
+    probes = select_probes(guest.param("service_probe"), guest.param("monitor_scripts"))
+    return (*results, *((_probe_address if is_address(probe) else _run_script)(context, probe) for probe in probes))
+
+
+def _probe_address(context: MigrationContext, address: str) -> CheckResult:
+    error = service_probe.find_error(context.host, address, SCRIPT_TIMEOUT_S)
+    return CheckResult(code="service", is_well=not error, message=f"{address}: {error or 'ok'}")
+
+
+def _run_script(context: MigrationContext, script: str) -> CheckResult:
+    try:
+        completed = context.host.run(script, timeout=SCRIPT_TIMEOUT_S, ok=None)
+    except CommandError as error:
+        return CheckResult(code="service", is_well=False, message=str(error))
+    last_line = next((line for line in reversed((completed.out + completed.err).splitlines()) if line.strip()), "")
+    message = f"{script}: {'ok' if completed.rc == 0 else last_line or f'exit code {completed.rc}'}"
+    return CheckResult(code="service", is_well=completed.rc == 0, message=message)

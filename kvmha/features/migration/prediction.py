@@ -1,0 +1,77 @@
+"""Predict what the migration of a guest takes, from measurements and from earlier migrations."""
+
+from __future__ import annotations
+
+from kvmha import decision_journal
+from kvmha.host import CommandError
+from kvmha.policy import migration_prediction
+from kvmha.policy.timing import DEFAULT_BANDWIDTH_MIB_S
+from kvmha.resources.virtual_domain import migration_history, migration_parameters
+from kvmha.resources.virtual_domain.migration_history import touched_memory_mib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    from kvmha.features.migration.context import GuestResource
+    from kvmha.policy.migration_path import MigrationPath
+    from kvmha.policy.migration_prediction import MigrationPrediction, PastMigration
+
+
+def predict_for_guest(
+    guest: GuestResource, path: MigrationPath, *, memory_mib: float, measures: bool, target: str = ""
+) -> MigrationPrediction:
+    """Return what a live migration of a guest takes; with a ``target`` the journal keeps it.
+
+    ``measures`` has libvirt measure for a second how fast the guest writes.
+    """
+    inputs = gather_inputs(guest, path, memory_mib=memory_mib, measures=measures)
+    prediction = migration_prediction.predict_migration(**inputs)
+    if target:
+        decision_journal.record(
+            guest.host,
+            "forecast",
+            inputs,
+            prediction,
+            subject=f"migrate {guest.name} {target}",
+            summary=f"{prediction.means}, arrives with probability {prediction.probability:.0%}: {prediction.chain}",
+            guests=(guest.name,),
+        )
+    return prediction
+
+
+def gather_inputs(guest: GuestResource, path: MigrationPath, *, memory_mib: float, measures: bool) -> dict[str, Any]:
+    """Return the arguments of ``migration_prediction.predict_migration`` for a guest."""
+    limit_mib_s = float(guest.param("migration_bandwidth") or guest.param("migration_speed") or 0)
+    path_mib_s = path.speed_mib_s or DEFAULT_BANDWIDTH_MIB_S
+    return {
+        "memory_mib": memory_mib,
+        "path_mib_s": min(path_mib_s, limit_mib_s) if limit_mib_s else path_mib_s,
+        "dirty_mib_s": _measure_dirty_mib_s(guest) if measures else None,
+        "schedule": migration_parameters.schedule_of(guest),
+        "limits": migration_parameters.migration_limits(
+            guest, max(guest.timeout_s - migration_parameters.RESERVE_S, 1.0)
+        ),
+        "past": _past_migrations(guest),
+        "touched_mib": touched_memory_mib(guest.host, guest.identity),
+        "limit_mib_s": limit_mib_s,
+    }
+
+
+def _measure_dirty_mib_s(guest: GuestResource) -> float | None:
+    """Return how fast a guest writes; None during a job, which uses the same log of written pages."""
+    try:
+        libvirt = guest.libvirt(guest.source)
+        return None if libvirt.job(guest.identity) else libvirt.dirty_mib_s(guest.identity)
+    except CommandError:
+        return None
+
+
+def _past_migrations(guest: GuestResource) -> tuple[PastMigration, ...]:
+    """Return the migrations that this node remembers, and those that the guest took along."""
+    past = migration_history.read(guest.host, guest.name)
+    try:
+        note = guest.libvirt(guest.source).migration_note(guest.identity)
+    except CommandError:
+        return past
+    return migration_history.merge(past, migration_history.parse(note))

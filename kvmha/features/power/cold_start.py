@@ -1,0 +1,458 @@
+"""Start a cluster that waits: with all its nodes, or without dead ones.
+
+Invariant: the cluster is told that a node is off only if that node is no member, does not answer ssh, and its fence
+device reports it as off, or no device answers and a person has typed its name. Quorum is forced only after that, and
+only if it holds for every missing node. A start that would lose data ends before all that, unless a person has chosen.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+
+from kvmha.actions.command_frame.frame import UnfinishedError
+from kvmha.actions.guest_config import failures
+from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, gather_live_snapshot
+from kvmha.errors import UserError, no_such
+from kvmha.features.power import boot_wait, lone_replicas, lost_election, shutdown
+from kvmha.features.power.missing_nodes import ClusterNodes, NoDeviceAnswers
+from kvmha.host import CommandError, CommandFailed
+from kvmha.nodes import lock
+from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.policy import cold_start, stopped_resources
+from kvmha.policy.cluster_snapshot import FENCING
+from kvmha.policy.fencing_proof import OFF, ON
+from kvmha.record import Record
+from kvmha.remedy import advise, with_remedy
+from kvmha.tools import ssh
+from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
+from kvmha.tools.linux import run_space
+from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, stonith_admin
+from kvmha.tools.pacemaker.cib import guest_order
+from kvmha.tools.systemd import systemctl
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterator, Sequence
+
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.data_loss import DataLoss
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+
+POLL_S = 2.0
+
+JOIN_S = 10.0
+"""Seconds that a corosync which has just started needs to find the others, and a Pacemaker to reach its fencer."""
+
+GRACE_S = 30.0
+"""Seconds for which an idle cluster may still start a guest: a replica gets its score from its next monitor."""
+
+AFTER_SHUTDOWN_UNITS = ("kvmha-shutdown-boot.service", "timers.target")
+"""What a boot would start, on a node whose shutdown was ended half way."""
+
+DC_DEADTIME_S = 20.0
+"""Pacemaker's default for how long the first nodes look for a coordinator."""
+
+
+class StartResult(Record):
+    """What became of the cluster; in a dry run, how it is now."""
+
+    missing: tuple[str, ...] = ()
+    """The nodes that have not joined, other than those that were left out."""
+    without: tuple[str, ...] = ()
+    may_be_lost: tuple[str, ...] = ()
+    stopped: tuple[str, ...] = ()
+    """What should run and does not, with the reasons."""
+    refused: bool = False
+    """Nothing was changed, as nobody has accepted the loss."""
+    predicted_s: float | None = None
+    """In a dry run on a running cluster: from the start of Pacemaker in a cold start until all guests answer."""
+
+
+class ColdStart:
+    """One run of the command. Methods raise UserError and CommandError."""
+
+    def __init__(self, host: Host, *, timeout: float, is_dry_run: bool, report: Callable[[str], None]) -> None:
+        self._host, self._timeout, self._is_dry_run, self._report = host, timeout, is_dry_run, report
+        self._nodes = ClusterNodes(host)
+        self._access = NodeAccess(host, self._nodes.here)
+        if not is_dry_run:
+            run_space.try_to_make_writable(host, report, timeout=QUERY_TIMEOUT_S)
+        if lock.is_held(host):
+            raise UserError("a drill or an update runs on this node (wait for its end)")
+        self._refuse_shutdown()
+
+    def start_all(self) -> StartResult:
+        """Switch the missing nodes on, start their cluster services, and wait for the guests."""
+        with self._changing():
+            return self._start_all()
+
+    @contextlib.contextmanager
+    def _changing(self) -> Iterator[None]:
+        """Report an error of the block as a failure, and no refusal: nodes may have been switched or started."""
+        try:
+            yield
+        except UserError as error:
+            raise error if self._is_dry_run else UnfinishedError(str(error)) from None
+
+    def _start_all(self) -> StartResult:
+        self._start_corosync()
+        self._end_hold()
+        coming = [node for node in self._list_missing() if node != self._nodes.here and self._wake(node)]
+        if self._is_dry_run:
+            return self._describe().replace(missing=self._list_missing())
+        for _ in self._host.poll(self._timeout, POLL_S):
+            coming = [node for node in self._list_missing() if node in coming]
+            if not coming:
+                break
+            for node in coming:
+                # Its cluster services may not be enabled.
+                self._start_units(node, *self._list_corosync_units())
+        missing = self._list_missing()
+        votes = self._nodes.query_votes()
+        if missing:
+            self._report(with_remedy(f"{', '.join(missing)}: not in the cluster", cold_start.format_remedy(missing)))
+            if votes is None or not votes.is_quorate or self._query_status() is None:
+                return StartResult(missing=missing)
+        self._start_pacemaker()
+        return StartResult(missing=missing, stopped=self._start_guests())
+
+    def start_without(
+        self,
+        named: Sequence[str],
+        *,
+        confirm: Callable[[str, str], None],
+        accepts_loss: bool,
+        is_partial: bool = False,
+    ) -> StartResult:
+        """Make sure that these nodes are off, and start without them. ``confirm`` has a person vouch for one.
+
+        A start that ``is_partial`` leaves the disks that may be old unpromoted.
+        """
+        for node in named:
+            if node not in self._nodes.names:
+                raise no_such("node", node, self._nodes.names, option="--without")
+        if self._nodes.here in named:
+            raise UserError(f"--without: {self._nodes.here}: is this node (name only nodes that are dead)")
+        if self._nodes.query_votes() is not None:
+            self._refuse_members(named)
+        for node in named:
+            self._refuse_running(node)
+        # Before DRBD starts, which forgets it.
+        equal = lone_replicas.find_left_equal(self._host) if boot_wait.follows_shutdown(self._host) else set()
+        losses = self._predict_losses(named)
+        left_equal = {disk for disk in equal if all(loss.code == "newer-data" for loss in losses.get(disk, ()))}
+        is_refused = bool(losses) and not (accepts_loss or is_partial)
+        quoted = self._quote_losses(losses, left_equal, named) if is_refused or self._is_dry_run else ()
+        if is_refused:
+            problem = f"{'would not start' if self._is_dry_run else 'not started'}, and nothing was changed"
+            command = f"{cold_start.without_command(named)} --accept-loss"
+            remedy = advise(command, condition=f"bring {', '.join(named)} back, or run")
+            self._report(with_remedy(problem, remedy, "with --partial instead, only the guests on other disks start"))
+            return StartResult(without=tuple(named), may_be_lost=quoted, refused=True)
+        self._start_corosync()
+        self._refuse_members(named)
+        for node in named:
+            self._ensure_off(node, confirm)
+        with self._changing():
+            result = self._go_on_without(named, accepts_loss=accepts_loss)
+        return result.replace(may_be_lost=quoted + result.may_be_lost)
+
+    def _predict_losses(self, named: Sequence[str]) -> dict[str, tuple[DataLoss, ...]]:
+        saved = self._nodes.facts.cib
+        return {} if saved is None else lone_replicas.predict_losses(self._host, saved, named)
+
+    def _quote_losses(
+        self, losses: dict[str, tuple[DataLoss, ...]], left_equal: Collection[str], named: Sequence[str]
+    ) -> tuple[str, ...]:
+        quoted = []
+        for disk, of_disk in losses.items():
+            for loss in of_disk:
+                quoted.append(f"{disk} on {self._nodes.here}: {loss.sentence}")
+                self._report(quoted[-1])
+            if disk in left_equal:
+                self._report(lone_replicas.describe_left_equal(disk, named))
+        if losses.keys() - left_equal:
+            self._report(f"guests and disks that {', '.join(named)} made or changed in that time would be missing too")
+        return tuple(quoted)
+
+    def _go_on_without(self, named: Sequence[str], *, accepts_loss: bool) -> StartResult:
+        if self._is_dry_run:
+            self._report(f"would tell the cluster to go on without {', '.join(named)}")
+            self._end_hold()
+            result = self._describe()
+        else:
+            self._start_pacemaker()
+            self._confirm_off(named)
+            self._force_quorum(named)
+            self._wait_idle()
+            self._end_hold()
+            result = StartResult()
+        losses = lone_replicas.promote_all(
+            self._access, named, accepts_loss=accepts_loss, is_dry_run=self._is_dry_run,
+            report=self._report,
+        ) if self._query_status() is not None else ()  # fmt: skip
+        stopped = result.stopped if self._is_dry_run else self._start_guests()
+        if stopped:
+            self._report_standby()
+        return result.replace(without=tuple(named), may_be_lost=losses, stopped=stopped)
+
+    def _report_standby(self) -> None:
+        status = self._query_status()
+        for node in status.nodes if status is not None else ():
+            if node.is_online and node.is_standby:
+                remedy = advise(f"kvmha undrain {node.name}", "lets guests start there")
+                self._report(with_remedy(f"{node.name}: is in standby", remedy))
+
+    # ------------------------------------------------------------------- nodes
+
+    def _list_missing(self) -> tuple[str, ...]:
+        members = self._nodes.find_members(self._nodes.query_votes())
+        return tuple(node for node in self._nodes.names if node not in members)
+
+    def _list_corosync_units(self) -> tuple[str, ...]:
+        ring = self._nodes.facts.ring
+        has_device = ring is not None and ring.quorum.device is not None
+        return ("corosync.service", *(("corosync-qdevice.service",) if has_device else ()))
+
+    def _start_corosync(self) -> None:
+        if self._nodes.query_votes() is None:
+            self._report(f"{self._nodes.here}: {'would start' if self._is_dry_run else 'starting'} corosync")
+            if not self._is_dry_run:
+                systemctl.start(self._host, *self._list_corosync_units(), timeout=self._timeout)
+                self._host.sleep(JOIN_S)
+
+    def _start_units(self, node: str, *units: str) -> None:
+        """Start units of a node that can be reached; one that cannot is missed later."""
+        with contextlib.suppress(CommandError):
+            systemctl.queue_start(self._access.host_of(node), *units, timeout=QUERY_TIMEOUT_S)
+
+    def _is_answering(self, node: str) -> bool:
+        """Tell whether a node answers ssh, if only with a refusal."""
+        try:
+            done = self._access.run(node, "true", timeout=QUERY_TIMEOUT_S, ok=None)
+        except CommandError:
+            return False
+        return done.rc != ssh.UNREACHED or ssh.judge_unreached(done.err) == ssh.REFUSES
+
+    def _wake(self, node: str) -> bool:
+        """Switch a node on if it is off; tell whether it can be expected to join."""
+        if self._is_answering(node):
+            self._report(f"{node}: is up; {'would start' if self._is_dry_run else 'starting'} its cluster services")
+            return True
+        try:
+            was_off = self._nodes.switch(node, ON, is_dry_run=self._is_dry_run)
+        except UserError as error:
+            self._report(str(error))
+            return False
+        switched = "would be switched on" if self._is_dry_run else "switched on; waiting for it"
+        self._report(f"{node}: {switched if was_off else 'has power, and may be booting'}")
+        return True
+
+    def _refuse_members(self, named: Sequence[str]) -> None:
+        votes = self._nodes.query_votes()
+        if votes is None and not self._is_dry_run:
+            raise UserError(
+                "corosync: does not report which nodes are members", "see " + advise("systemctl status corosync")
+            )
+        members = (self._nodes.here, *self._nodes.find_members(votes))
+        if error := cold_start.without_error(named, self._nodes.names, members):
+            raise UserError(error)
+
+    def _refuse_running(self, node: str) -> None:
+        if self._is_answering(node):
+            raise UserError(
+                f"{node}: answers ssh, so it is not dead and may run guests",
+                "run " + advise("kvmha cluster start") + " to let it join",
+                "if that fails, repair the network or power it off",
+            )
+
+    def _ensure_off(self, node: str, confirm: Callable[[str, str], None]) -> None:
+        try:
+            was_on = self._nodes.switch(node, OFF, is_dry_run=self._is_dry_run)
+        except NoDeviceAnswers as error:
+            self._report(str(error))
+            if not self._is_dry_run:
+                confirm(node, f"Make sure that {node} has no power. If it runs, its guests run twice and lose data.")
+            self._report(f"{node}: {'would have to be' if self._is_dry_run else 'is'} confirmed to be off")
+            return
+        switched = "would be switched off" if self._is_dry_run else "switched off"
+        self._report(f"{node}: {switched if was_on else 'is off, according to its fence device'}")
+
+    # ----------------------------------------------------------------- cluster
+
+    def _query_status(self) -> ClusterStatus | None:
+        try:
+            return crm_mon.query(self._host, timeout=QUERY_TIMEOUT_S)
+        except CommandError:
+            return None
+
+    def _wait_for(self, what: str, condition: Callable[[ClusterStatus], bool]) -> ClusterStatus:
+        for _ in self._host.poll(self._timeout, POLL_S):
+            status = self._query_status()
+            if status is not None and condition(status):
+                return status
+        raise UserError(
+            f"no {what} after {self._timeout:.0f} s", "see " + advise("kvmha status") + ", and " + advise("kvmha log")
+        )
+
+    def _start_pacemaker(self) -> None:
+        """End the wait of the boot, and have every member mount what it lacks and start Pacemaker."""
+        status = self._query_status()
+        if status is None:
+            self._report("starting Pacemaker")
+        for node in self._nodes.find_members(self._nodes.query_votes()):
+            with contextlib.suppress(CommandError):
+                mounts = systemctl.list_missing_mounts(self._access.host_of(node), timeout=QUERY_TIMEOUT_S)
+                self._start_units(node, *mounts, "pacemaker.service")
+        if status is None:
+            self._host.write(boot_wait.END_FILE, "")
+
+    def _confirm_off(self, named: Sequence[str]) -> None:
+        """Tell the cluster that the nodes are off.
+
+        Before the election too: with quorum the coordinator would fence them itself, which switches them on again.
+        """
+        status = self._wait_for("answer of Pacemaker", lambda _: True)
+        if joining := [node.name for node in status.nodes if node.is_pending and node.name in named]:
+            lost_election.end_wait(self._host, self._nodes, self._report, timeout=self._timeout)
+            # A new controller has never seen them, and would leave them as joining.
+            self._send_confirmations(joining, named)
+            status = self._wait_for("end of the fencing", lambda now: not any(n.is_pending for n in now.nodes))
+        if not _has_coordinator(status):
+            self._host.sleep(JOIN_S)
+            self._send_confirmations(named, named)
+            status = self._wait_for("coordinator", _has_coordinator)
+            with contextlib.suppress(CommandError):
+                crm_resource.wait_idle(self._host, timeout=POLL_S)
+            status = self._query_status() or status
+        # With fencing off Pacemaker calls no node unclean, but the guests' agents still wait for the confirmation.
+        lost = [node.name for node in status.nodes if node.is_unclean or not status.is_fencing_on]
+        self._send_confirmations([name for name in lost if name in named], named)
+        self._wait_for("end of the fencing", lambda now: not any(n.is_unclean for n in now.nodes if n.name in named))
+
+    def _send_confirmations(self, nodes: Sequence[str], named: Sequence[str]) -> None:
+        for node in nodes:
+            # It may have booted since its device was asked, or while the question was open.
+            self._refuse_running(node)
+            self._refuse_members(named)
+            self._host.run(*stonith_admin.confirm_argv(node), timeout=self._timeout)
+
+    def _force_quorum(self, named: Sequence[str]) -> None:
+        votes = self._nodes.query_votes()
+        if votes is None or votes.is_quorate:
+            return
+        self._refuse_members(named)
+        if "WaitForAll" in votes.flags:
+            self._host.run(*corosync_cmapctl.CANCEL_WAIT_ARGV, timeout=QUERY_TIMEOUT_S)
+            self._report("corosync no longer waits for all nodes")
+        if votes.total is not None and votes.quorum is not None and votes.total < votes.quorum:
+            self._host.run(*corosync_quorumtool.expect_argv(votes.total), timeout=QUERY_TIMEOUT_S)
+            self._report(f"expected votes: {votes.total} instead of {votes.expected}, until a node returns")
+
+    def _wait_idle(self) -> tuple[str, ...]:
+        """Wait until the cluster is idle, or all runs but fence devices: a dead node's takes a minute to fail.
+
+        Returns what does not run then, with the reasons.
+        """
+        self._wait_for("quorum", lambda status: status.is_quorate)
+        was_idle = False
+        for _ in self._host.poll(self._timeout, POLL_S):
+            snapshot = gather_live_snapshot(self._host)
+            stopped = stopped_resources.find_stopped(snapshot)
+            if (was_idle or not stopped) and (later := self._query_status()) and _is_steady(snapshot, later):
+                return tuple(map(str, stopped))
+            was_idle = False
+            with contextlib.suppress(CommandFailed):
+                crm_resource.wait_idle(self._host, timeout=POLL_S)
+                was_idle = True
+        raise UserError(
+            f"the cluster is still busy after {self._timeout:.0f} s",
+            "see " + advise("kvmha status") + ", and " + advise("kvmha log"),
+        )
+
+    # ------------------------------------------------------------------ guests
+
+    def _refuse_shutdown(self) -> None:
+        argv = systemctl.is_active_argv(f"{shutdown.UNIT}.service")
+        for node in dict.fromkeys((self._nodes.here, *self._nodes.find_members(self._nodes.query_votes()))):
+            code = self._access.run(node, *argv, timeout=LOGIN_TIMEOUT_S, ok=None).rc
+            status = self._query_status() if code == ssh.UNREACHED else None
+            if code == 0 or (status is not None and shutdown.is_under_way(self._host, status)):
+                raise UserError(f"{node}: is shutting down with the cluster (wait until the nodes are off)")
+
+    def _end_hold(self) -> None:
+        """Remove the hold of a shutdown; only with quorum, as this node's configuration may be an old one."""
+        status = self._query_status()
+        if status is None or not status.is_quorate:
+            return
+        end = partial(shutdown.end_shutdown, nodes=[node.name for node in status.nodes if node.is_online])
+        live = cib.query_document(self._host)
+        if live.edited(end).text == cib.format_tree(live.root):
+            return
+        self._report(
+            f"{'would remove' if self._is_dry_run else 'removing'} the hold that keeps guests stopped after a shutdown"
+        )
+        if not self._is_dry_run:
+            self._refuse_shutdown()
+            cib.apply_edit(self._host, end)
+            for node in self._nodes.find_members(self._nodes.query_votes()):
+                self._start_units(node, *AFTER_SHUTDOWN_UNITS)
+
+    def _start_guests(self) -> tuple[str, ...]:
+        """End what keeps guests stopped, and return what still does not run, with the reasons."""
+        status = self._wait_for("quorum", lambda status: status.is_quorate)
+        self._end_hold()
+        live = cib.query_document(self._host)
+        running = {resource.name for resource in status.resources if resource.nodes}
+        idle = [name for name in guest_order.read_after(live.records) if name not in running]
+        for name in dict.fromkeys(failed for guest in idle for failed in failures.list_failed(live, status, guest)):
+            self._report(f"{name}: clearing its failures")
+            failures.clear(self._host, name, timeout=self._timeout)
+        if any(node.is_unclean and not node.is_online for node in status.nodes) and self._list_missing():
+            # Nothing starts before that node is fenced, which may never be.
+            return self._list_stopped()
+        if not self._wait_idle():
+            return ()
+        for _ in self._host.poll(GRACE_S, POLL_S):
+            if not self._list_stopped():
+                break
+        return self._wait_idle()
+
+    def _list_stopped(self) -> tuple[str, ...]:
+        return tuple(map(str, stopped_resources.find_stopped(gather_live_snapshot(self._host))))
+
+    def _describe(self) -> StartResult:
+        """Return what does not run now, and how long a cold start takes; nothing while Pacemaker does not run."""
+        facts = self._nodes.facts
+        if self._query_status() is None or facts.cib is None:
+            self._report("would start Pacemaker")
+            return StartResult()
+        snapshot = gather_live_snapshot(self._host)
+        election_s = facts.seconds("dc-deadtime", DC_DEADTIME_S)
+        return StartResult(
+            stopped=self._list_stopped(),
+            predicted_s=cold_start.predict_start_s(snapshot, guest_order.read_after(facts.cib), election_s=election_s),
+        )
+
+
+def _is_steady(snapshot: ClusterSnapshot, later: ClusterStatus) -> bool:
+    """Tell whether what a snapshot counts as running does run; fence devices are left out.
+
+    A resource has a node from the beginning of its start, and after a failure until the end of its stop.
+    """
+    for resource in (each for each in snapshot.resources if each.kind != FENCING):
+        instances = [each for each in later.resources if each.name.partition(":")[0] == resource.name]
+        is_changing = not {resource.pending, *(each.pending for each in instances)}.isdisjoint(crm_mon.PENDING_ROLES)
+        is_recovering = any(
+            each.nodes and each.is_failed and each.is_managed and not each.is_blocked for each in instances
+        )
+        has_moved = bool(instances) and set(resource.nodes) != {node for each in instances for node in each.nodes}
+        if is_changing or is_recovering or has_moved:
+            return False
+    return True
+
+
+def _has_coordinator(status: ClusterStatus) -> bool:
+    return any(node.is_dc and node.is_online for node in status.nodes)

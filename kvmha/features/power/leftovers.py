@@ -1,0 +1,78 @@
+"""Remove what a shutdown has left whose node is dead, or whose service was stopped.
+
+Invariant: nothing is removed that a living service still needs, and nothing is written without the majority.
+"""
+
+from __future__ import annotations
+
+from kvmha.features.power import shutdown
+from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
+from kvmha.host import CommandError
+from kvmha.nodes import own_name
+from kvmha.nodes.members import query_members
+from kvmha.policy.shutdown import ATTRIBUTE
+from kvmha.tools.pacemaker import cib, crm_mon
+from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
+from kvmha.tools.systemd import systemctl
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+
+
+def end_leftovers(host: Host, say: Callable[[str], None]) -> None:
+    """Remove a hold without an owner, cold moves that are over, and this node's standby after its drain.
+
+    Raises UserError, CommandError.
+    """
+    if host.run(*systemctl.is_active_argv(f"{shutdown.UNIT}.service"), timeout=QUERY_TIMEOUT_S, ok=None).rc == 0:
+        return
+    done: list[str] = []
+
+    def edit(root: Element) -> None:
+        # Asked after the configuration was read: if an owner has begun since, the change does not fit any more.
+        status = crm_mon.query_again(host, timeout=QUERY_TIMEOUT_S)
+        done[:] = _remove(host, root, status) if status.has_majority else ()
+
+    if shutdown.query_status(host) is not None:
+        cib.apply_edit(host, edit)
+    for line in done:
+        say(line)
+
+
+def _remove(host: Host, root: Element, status: ClusterStatus) -> list[str]:
+    done, here = [], own_name(host, (node.name for node in status.nodes))
+    if shutdown_hold.list_held(root) and not _has_owner(host, root, status):
+        shutdown_hold.release(root)
+        done.append("no node is shutting down any more, so the guests may start again")
+    places = {resource.name: resource.nodes for resource in status.resources}
+    for move in ups_drain.read_cold_moves(root):
+        if move.node == here or move.node not in places.get(move.guest, ()):
+            ups_drain.end_cold_moves(root, [move.guest])
+            done.append(f"{move.guest}: is no longer drained from {move.node}, and may migrate again")
+    if here in ups_drain.read_marks(root):
+        ups_drain.end_standby(root, here)
+        done.append(f"{here}: is back from the failure of its UPS, and leaves standby")
+    return done
+
+
+def _has_owner(host: Host, root: Element, status: ClusterStatus) -> bool:
+    """Tell whether a node may still need the hold."""
+    if shutdown_hold.read_end(root) <= host.wall_clock():
+        return False
+    online = [node for node in status.nodes if node.is_online and not node.is_pending]
+    held = shutdown_hold.list_held(root)
+    if any(ATTRIBUTE in node.attributes for node in online):
+        return True
+    # An earlier version holds the guests of a drained node, and has no attribute for that.
+    if any(resource.name in held and resource.nodes and resource.is_managed for resource in status.resources):
+        return True
+    try:
+        # At the end of its shutdown a node has stopped Pacemaker, and waits for the others.
+        return bool(set(query_members(host, timeout=QUERY_TIMEOUT_S)) - {node.name for node in online})
+    except CommandError:
+        return True

@@ -1,0 +1,104 @@
+"""Promote the replicas whose peer is dead, by ``kvmha drbd promote`` on their nodes.
+
+Invariant: no loss is accepted unasked. Also after a shutdown, the dead node may have been started alone.
+"""
+
+from __future__ import annotations
+
+from kvmha.actions.replication import stopped_replica
+from kvmha.cluster.state.cluster_source import gather_live_snapshot
+from kvmha.nodes.access import LOGIN_TIMEOUT_S
+from kvmha.policy.cold_start import was_left_equal, without_command
+from kvmha.remedy import advise, with_remedy
+from kvmha.resources.drbd import cluster_nodes, local_replica, peer_data_store
+from kvmha.tools.drbd.commands import DEFAULT_CONFIGURATION
+from kvmha.tools.pacemaker.cib import is_true
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from kvmha.host import Host
+    from kvmha.nodes.access import NodeAccess
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.data_loss import DataLoss
+    from kvmha.tools.pacemaker.cib import Cib
+
+PROMOTION_TIMEOUT_S = 300.0
+
+
+def find_left_equal(host: Host) -> set[str]:
+    """Return this node's DRBD resources that were equal and unpromoted on all nodes when they were last seen."""
+    names = host.list_names(peer_data_store.FOLDER)
+    return {name for name in names if was_left_equal(peer_data_store.try_to_read(host, name)[0])}
+
+
+def predict_losses(host: Host, saved: Cib, dead: Sequence[str]) -> dict[str, tuple[DataLoss, ...]]:
+    """Return what this node's disks may lose; nothing once one is up, as guests may be waiting for the fencing then.
+
+    Raises CommandError.
+    """
+    settings = [each.params for each in saved.primitives() if each.agent == "ocf:kvmha:DRBD"]
+    guarded = {each.get("drbd_resource", ""): each for each in settings if is_true(each.get("stale_data_guard", "1"))}
+    if not guarded or any(replica.resource in guarded for replica in local_replica.local_replicas(host)):
+        return {}
+    losses = {}
+    for disk, params in sorted(guarded.items()):
+        drbd_names = {node: name for name, node in cluster_nodes.parse_node_map(params.get("node_map", ""))}
+        peers = [drbd_names.get(node, node) for node in dead]
+        conf = params.get("drbdconf") or DEFAULT_CONFIGURATION
+        losses[disk] = stopped_replica.predict_losses(host, disk, peers, conf=conf)
+    return {disk: each for disk, each in losses.items() if each}
+
+
+def describe_left_equal(disk: str, dead: Sequence[str]) -> str:
+    """Return what a person has to know to accept the loss of such a disk."""
+    return f"{disk}: nothing is lost, unless {', '.join(dead)} has run guests since the shutdown"
+
+
+def promote_all(
+    access: NodeAccess, dead: Sequence[str], *, accepts_loss: bool, is_dry_run: bool,
+    report: Callable[[str], None],
+) -> tuple[str, ...]:  # fmt: skip
+    """Say what each disk may lose, promote it where that is allowed, and return those sentences.
+
+    Raises UserError, CommandError.
+    """
+    snapshot, quoted = gather_live_snapshot(access.host), []
+    for disk in sorted({replica.disk for replica in snapshot.replicas}):
+        holders = _list_holders(snapshot, disk)
+        if not holders and is_dry_run and not access.host.exists(peer_data_store.path(disk)):
+            report(f"{disk}: is not up on any node (to see what may be lost, run this on a node with a replica)")
+        scores = snapshot.replica_scores(disk)
+        for node in holders:
+            words = ("kvmha", "drbd", "promote", disk, "--json")
+            check = access.query_json(node, *words, timeout=LOGIN_TIMEOUT_S, ok=(0, 1))
+            losses = check["may_be_lost"]
+            if check["promoted"] or not (check["excluded"] or (losses and not any(map(scores.get, holders)))):
+                continue
+            sentences = [loss["sentence"] for loss in losses] or ["another node has continued without it"]
+            for sentence in sentences:
+                quoted.append(f"{disk} on {node}: {sentence}")
+                report(quoted[-1])
+            if len(holders) > 1:
+                report(
+                    with_remedy(
+                        f"{disk}: not promoted",
+                        advise(f"kvmha drbd promote {disk} --accept-loss", place="on the node with the best data"),
+                    )
+                )
+            elif not accepts_loss:
+                report(f"{disk}: not promoted (to accept that loss, run {without_command(dead)} --accept-loss)")
+            elif is_dry_run:
+                report(f"{disk}: would be promoted on {node}")
+            else:
+                access.run(node, *words, "--accept-loss", "--confirm", disk, timeout=PROMOTION_TIMEOUT_S, ok=(0, 1))
+                report(f"{disk}: the data of {node} are used from now on")
+    return tuple(quoted)
+
+
+def _list_holders(snapshot: ClusterSnapshot, disk: str) -> list[str]:
+    """Return the nodes that are online, and on which a disk's replica is up."""
+    names = {replica.resource for replica in snapshot.replicas if replica.disk == disk}
+    running = {node for resource in snapshot.resources if resource.name in names for node in resource.nodes}
+    return [node.name for node in snapshot.members if node.is_online and node.name in running]

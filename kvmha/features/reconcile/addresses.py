@@ -1,0 +1,70 @@
+"""Give the definitions that are stored without addresses those that their guests run with.
+
+That is no change of a guest: the revision stays, and a definition that cluster.yaml has brought still counts as that.
+"""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha.actions.admission import device_addresses, safety
+from kvmha.actions.command_frame import claims
+from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.guest_config.change import read_definitions
+from kvmha.nodes.lock import HeldError
+from kvmha.policy.claims import CONTROL
+from kvmha.tools.domain import addresses, parse_identity
+from kvmha.tools.pacemaker import cib, consent
+from kvmha.tools.pacemaker.cib import definition_changes
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Element
+
+
+def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Do that for the guests that run here; tell whether nothing had to wait. Raises CommandError, UserError."""
+    host = context.host
+    device_addresses.remove_stand_in(host)
+    own = [each.id for each in context.document.records.primitives() if each.params.get("definition")]
+    own = [name for name in own if (seen := context.status.resource(name)) and seen.nodes == (context.here,)]
+    own = [name for name in own if consent.may_act(context.document, context.status, name)]
+    due = _find_due(host, context.document.root, own)
+    if not due:
+        return True
+    claimed = {guest for claim in claims.query(context.access) for guest in claim.guests}
+    names = [name for name in due if name not in claimed]
+    if not names:
+        return False
+    try:
+        with operate(host, "cluster watch", *names, kind=CONTROL, details="addresses", is_background=True) as operation:
+            operation.drop_task()
+            is_done = apply_when_quiet(host, functools.partial(_record, host, names))
+    except HeldError:
+        return False
+    for name in names if is_done else ():
+        say(f"{name}: its definition now has the addresses of its devices (such as PCI slots), so a restart keeps them")
+    return is_done and len(names) == len(due)
+
+
+def _find_due(host: Host, root: Element, names: Iterable[str]) -> dict[str, tuple[str, str]]:
+    """Return by guest the definitions that would gain addresses, each with what the guest runs with."""
+    live, stored, due = cib.read_records(root), read_definitions(root), {}
+    for resource in filter(None, map(live.resource, names)):
+        kept = stored.get(resource.params.get("domain", ""))
+        if kept is not None and not addresses.is_complete(kept.xml):
+            running = device_addresses.read_running(host, parse_identity(kept.xml.encode()))
+            if addresses.inherit(kept.xml, running) != kept.xml:
+                due[resource.id] = kept.xml, running
+    return due
+
+
+def _record(host: Host, names: Iterable[str], root: Element) -> None:
+    due = _find_due(host, root, names)
+    definition_changes.reword(root, {name: device_addresses.record(host, *texts) for name, texts in due.items()})
+    safety.refuse_too_large(host, cib.read_records(root), cib.format_tree(root))

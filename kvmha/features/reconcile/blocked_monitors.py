@@ -1,0 +1,67 @@
+"""Run the monitors of a guest that a failed migration has blocked: Pacemaker runs none for it.
+
+Invariant: only the agent's own verdict counts as a failure. A monitor that hangs or cannot start does not.
+"""
+
+from __future__ import annotations
+
+from kvmha.features.reconcile.blocked_guests import has_copy_on
+from kvmha.ocf import codes, state_file
+from kvmha.policy import guest_state
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.features.migration.context import GuestResource, MigrationContext
+
+AGENT = "/usr/lib/ocf/resource.d/kvmha/VirtualDomain"
+
+REASON_PREFIX = "ocf-exit-reason:"
+
+DEFAULT_TIMEOUT_MS = 20_000
+
+STATE_FILE = "blocked-monitors"
+"""By its interval in milliseconds, when each monitor has begun last."""
+
+
+def find_failure(context: MigrationContext, guest: GuestResource) -> str:
+    """Run those that are due, and return why the guest has failed, if it has. Raises CommandError, OSError."""
+    host = context.host
+    state = qemu_process.read_status(host, guest.identity)
+    # A monitor may resume a guest.
+    is_paused = state is not None and state.state not in guest_state.AWAKE
+    if is_paused and has_copy_on(guest, set(guest.listed_nodes) - {context.here}):
+        return ""
+    begun = state_file.read(host, STATE_FILE, guest.name)
+    for operation in filter(_is_monitor, guest.resource.operations):
+        interval_ms = cib.parse_interval_ms(operation.interval)
+        if not interval_ms or host.now() - float(begun.get(str(interval_ms), "-inf")) < interval_ms / 1000:
+            continue
+        begun[str(interval_ms)] = f"{host.now():.1f}"
+        state_file.write(host, STATE_FILE, guest.name, begun)
+        if reason := _run_monitor(context, guest, operation):
+            return reason
+    return ""
+
+
+def _is_monitor(operation: cib.Operation) -> bool:
+    return operation.name == "monitor" and operation.role != "Stopped" and cib.is_true(operation.enabled, default=True)
+
+
+def _run_monitor(context: MigrationContext, guest: GuestResource, operation: cib.Operation) -> str:
+    timeout = operation.timeout or context.cib.operation_defaults.get("timeout", "")
+    timeout_ms = cib.parse_timeout_ms(timeout) or DEFAULT_TIMEOUT_MS
+    env = {
+        **{f"OCF_RESKEY_{name}": value for name, value in guest.resource.params.items()},
+        "OCF_RESKEY_CRM_meta_interval": str(cib.parse_interval_ms(operation.interval)),
+        "OCF_RESKEY_CRM_meta_timeout": str(timeout_ms),
+        "OCF_RESKEY_CRM_meta_on_node": context.here,
+        "OCF_RESOURCE_INSTANCE": guest.name,
+        "OCF_CHECK_LEVEL": operation.options.get("OCF_CHECK_LEVEL", "0"),
+        "OCF_EXIT_REASON_PREFIX": REASON_PREFIX,
+    }
+    done = context.host.run(AGENT, "monitor", env=env, timeout=timeout_ms / 1000, ok=None)
+    _, prefix, reason = done.err.rpartition(REASON_PREFIX)
+    is_failure = done.rc == codes.ERR_GENERIC and operation.on_fail not in ("ignore", "block")
+    return reason.strip() if prefix and is_failure else ""

@@ -1,0 +1,57 @@
+"""Untie a guest from the DRBD disks that its definition has lost earlier, and its QEMU by now."""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha.actions.guest_config import change, open_disks, resource_change
+from kvmha.actions.guest_config.guest_store import read_description
+from kvmha.cluster.description import primary_role
+from kvmha.tools.pacemaker import cib, consent
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.cluster.description.fields import ClusterDescription
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.tools.pacemaker.cib import Element
+
+
+def untie_closed_disks(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Do that for the guests that run here or nowhere; tell whether nothing had to wait. Raises CommandError."""
+    if not open_disks.read(context.document.records):
+        return True
+    described, untied = read_description(context.host, context.document)[0], dict[str, list[str]]()
+    is_done = apply_when_quiet(context.host, functools.partial(_untie, context, described, untied))
+    for guest, disks in untied.items() if is_done else ():
+        say(f"{guest}: no longer depends on {', '.join(disks)}")
+    return is_done
+
+
+def _untie(
+    context: MigrationContext, described: ClusterDescription | None, untied: dict[str, list[str]], root: Element
+) -> None:
+    untied.clear()
+    live, definitions = cib.read_records(root), change.read_definitions(root)
+    recorded, ties = open_disks.read(live), primary_role.list_ties(live)
+    open_disks.write(root, remove=recorded.difference(*ties.values()))
+    for name in (name for name, disks in ties.items() if recorded.intersection(disks)):
+        seen, resource = context.status.resource(name), change.find_guest(live, name)
+        if seen is None or seen.nodes not in ((), (context.here,)):
+            continue
+        if not consent.is_managed(context.document, context.status, name):
+            continue
+        before = change.describe_cluster(context.host, live, described, name)
+        kept = definitions.get(resource.params.get("domain", "")) if resource.params.get("definition") else None
+        # An earlier release may have given the disk back.
+        wanted = open_disks.list_named(kept.xml, before.drbd) if kept is not None else set()
+        leaving = recorded.intersection(ties[name]) - wanted
+        closed = leaving - open_disks.find_open(context.host, resource, leaving, before.drbd)
+        open_disks.write(root, remove=closed | wanted)
+        if closed:
+            guest = next(each for each in before.guests if each.name == name)
+            rest = guest.replace(disks=tuple(disk for disk in guest.disks if disk not in closed))
+            resource_change.ResourceChange(name, before, resource_change.with_guest(before, rest)).apply(root)
+            untied[name] = sorted(closed)

@@ -1,0 +1,183 @@
+"""Follow the configuration while nodes are away, so that nothing vanishes unseen if theirs wins."""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha import alert
+from kvmha.actions.guest_config import lost_configurations, old_configurations
+from kvmha.alert import configuration_version
+from kvmha.errors import UserError
+from kvmha.nodes.members import query_members
+from kvmha.storage import left_disks
+from kvmha.tools.domain import parse_identity
+from kvmha.tools.domain.disks import parse_lasting_disks
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import guest_definitions
+from kvmha.tools.pacemaker.crm_attribute import Attribute
+from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
+from kvmha.tools.pacemaker.quiet_edit import is_quiet
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Document
+
+SHARED = "/var/lib/kvmha/configurations/shared.xml"
+"""The last configuration that all nodes had."""
+
+OWN = "/var/lib/kvmha/configurations/own.xml"
+"""The last one of this node, while others are away."""
+
+JOINED = "/run/kvmha/joined"
+"""Exists while this node is with others. It gets their configuration in place of its own only when that begins."""
+
+TIMEOUT_S = 20.0
+
+
+def follow_configuration(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Let the configuration of a lone node win, and keep one that has lost; tell whether no node is joining."""
+    host = context.host
+    is_alone = configuration_version.is_alone(context.status)
+    if is_alone and configuration_version.may_win(context.status):
+        # No fencing has done so if the other node has left in order, or the replicas were not up yet.
+        configuration_version.raise_once(host)
+    live = cib.query_document(host) if is_alone else context.document
+    away = {node.name for node in context.status.nodes if node.kind != "remote" and not node.is_online}
+    if away and away.intersection(query_members(host, timeout=TIMEOUT_S)):
+        return False
+    try:
+        if not is_alone and not host.exists(JOINED):
+            _keep_if_lost(context, live, say)
+            host.write(JOINED, "")
+        host.remove(JOINED if is_alone else configuration_version.RAISED)
+        if away:
+            _follow_own(host, live)
+        else:
+            _follow_shared(host, live)
+    except OSError:
+        # The status reports a file system that cannot be written.
+        return not host.exists(OWN)
+    return True
+
+
+def _follow_own(host: Host, live: Document) -> None:
+    last = _read(host, OWN) or _read(host, SHARED)
+    if last is None:
+        _write(host, SHARED, live)
+    else:
+        for mark in _mark_left_disks(host, last, live):
+            left_disks.write_beside(host, mark)
+    _write(host, OWN, live)
+
+
+def _follow_shared(host: Host, live: Document) -> None:
+    if host.exists(OWN):
+        marks = left_disks.keep(host)
+        definitions = lost_configurations.read_definitions(live).values() if marks else ()
+        needed = {mark for stored in definitions for mark in left_disks.select_newer(marks, stored)}
+        for mark in marks:
+            if mark not in needed:
+                left_disks.remove_beside(host, mark)
+        host.remove(OWN)
+    _write(host, SHARED, live)
+
+
+def _mark_left_disks(host: Host, last: Document, live: Document) -> list[left_disks.LeftDisk]:
+    """Mark the disks that were replaced between two configurations, by whatever command, and return the marks."""
+    definitions = lost_configurations.read_definitions(last).values()
+    before = {parse_identity(each.xml.encode()).uuid: each for each in definitions}
+    marks = []
+    for stored in lost_configurations.read_definitions(live).values():
+        marks += left_disks.compare(before.get(parse_identity(stored.xml.encode()).uuid, stored), stored)
+    if marks:
+        left_disks.keep(host, marks)
+    return marks
+
+
+def _keep_if_lost(context: MigrationContext, live: Document, say: Callable[[str], None]) -> None:
+    host = context.host
+    shared = _read(host, SHARED)
+    seen = _read(host, OWN)
+    if shared is None or seen is None or _read_version(live)[0] <= _read_version(seen)[0]:
+        return
+    own = _find_last_own(host, seen)
+    _mark_left_disks(host, seen, own)
+    if missing := lost_configurations.find_missing(shared, own, live):
+        folder = lost_configurations.keep(host, own, missing)
+        lost_configurations.set_resources_aside(host, own, live, folder)
+        summary = lost_configurations.summarize(missing)
+        sentence = f"{context.here}: its configuration was replaced when it joined, and is kept in {folder}"
+        say(sentence)
+        alert.tell(host, "configuration-lost", context.here, f"{sentence}; missing now: {summary}")
+    _write(host, OWN, live)
+
+
+def _find_last_own(host: Host, seen: Document) -> Document:
+    """Return the configuration with its changes after the last look, if Pacemaker still has them among its old ones."""
+    documents = [seen]
+    for name in filter(old_configurations.OLD_FILE.fullmatch, host.list_names(old_configurations.FOLDER)):
+        old = _read(host, f"{old_configurations.FOLDER}/{name}")
+        if old is not None and _read_version(old)[0] == _read_version(seen)[0]:
+            documents.append(old)
+    return max(documents, key=_read_version)
+
+
+def _read_version(document: Document) -> tuple[int, int]:
+    return int(document.root.get("admin_epoch", "0")), int(document.root.get("epoch", "0"))
+
+
+def _read(host: Host, path: str) -> Document | None:
+    with contextlib.suppress(OSError, ValueError, UserError):
+        return cib.load(host.read_bytes(path, cib.MAX_BYTES).decode(), path)
+    return None
+
+
+def _write(host: Host, path: str, live: Document) -> None:
+    kept = _read(host, path)
+    if kept is None or _read_version(kept) != _read_version(live):
+        root = live.copy_tree()
+        for status in root.iterfind("status"):
+            status.clear()
+        host.write(path, cib.format_tree(root), mode=0o600)
+
+
+def publish_lost(context: MigrationContext) -> bool:
+    """Tell all nodes what is missing of this node's configuration; tell whether that is done."""
+    text = lost_configurations.make_attribute(context.host)
+    node = context.status.node(context.here)
+    if node is None or node.attributes.get(lost_configurations.ATTRIBUTE, "") == text:
+        return True
+    if not is_quiet(context.host):
+        return False
+    Attribute.named(lost_configurations.ATTRIBUTE).write(context.host, text, timeout=TIMEOUT_S)
+    return True
+
+
+def share_left_disks(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Take the other nodes' marks, and override those of disks that are in use here; tell whether that is done.
+
+    Somebody has accepted a loss then, before the node with the mark was back. The guest has gone on from there.
+    """
+    host = context.host
+    marks = left_disks.keep(host)
+    definitions = lost_configurations.read_definitions(context.document) if marks else {}
+    for name, stored in definitions.items():
+        newer = left_disks.select_newer(marks, stored)
+        running = qemu_process.read_status_xml(host, parse_identity(stored.xml.encode())) if newer else ""
+        if not running:
+            continue
+        if not {mark.source for mark in newer} <= {disk.image.label for disk in parse_lasting_disks(running).values()}:
+            continue
+        if not is_quiet(host):
+            return False
+        try:
+            guest_definitions.replace(host, name, stored, left_disks.override(stored, newer), timeout=TIMEOUT_S)
+        except DefinitionsError:
+            return False
+        say(f"{name}: stays on {newer[0].source}, which it had left for {newer[0].successor} in a lost configuration")
+    return True

@@ -1,0 +1,89 @@
+"""Remove the constraints of a move or a restart whose command has died, and put the guest's settings back.
+
+A command that lives has a claim on its guest, and removes its constraints before their end or gives them a later one.
+"""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha.actions.command_frame import claims
+from kvmha.actions.guest_config.blocked_guest import find_source
+from kvmha.features.migration.disk_copy import recover_disk_copy
+from kvmha.policy.claims import DRAIN, READ
+from kvmha.tools.pacemaker import cib, consent, rest
+from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.tools.pacemaker.cib import Element
+
+GRACE_S = 60.0
+"""Seconds after their end in which a late command may still be removing its constraints."""
+
+IDLE_TIMEOUT_S = 60.0
+
+
+def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Remove those that this node is to remove; tell whether there were none at all. Raises CommandError, UserError."""
+    host, root = context.host, context.document.root
+    ends = {name: move_constraint.find_end(root, name) for name in move_constraint.constrained_resources(root)}
+    first = min((node.name for node in context.status.nodes if node.is_online and node.kind == "member"), default="")
+    for name, end in ends.items():
+        if not consent.is_managed(context.document, context.status, name):
+            continue
+        holder = move_constraint.held_node(root, name)
+        if find_source(root, context.status.resource(name)):
+            # It goes with the block (failed_migrations).
+            continue
+        if end and not holder and _is_over(context, name):
+            _remove_and_say(context, name, end, say)
+            continue
+        if not 0 < end < host.wall_clock() - GRACE_S or context.here != (holder or first):
+            continue
+        if not is_quiet(host):
+            break
+        if holder:
+            # Only that node knows what the copy has done to the disks.
+            if recover_disk_copy(context, name, may_change=True, report=say):
+                continue
+        elif move_constraint.failed_operations(root, name):
+            # Without its constraint the cluster would act on the failure, by a restart.
+            remove_orphaned_moves(host, (name,), timeout=IDLE_TIMEOUT_S)
+        _remove_and_say(context, name, end, say)
+    return not any(ends.values())
+
+
+def is_claimed(context: MigrationContext, name: str) -> bool:
+    """Tell whether a command that lives may move or change a guest. Raises CommandError."""
+    # Each node ends the claims of its own dead commands.
+    claims.publish(context.access)
+    held = claims.query(context.access)
+    return any(claim.kind == DRAIN or (claim.kind != READ and name in claim.guests) for claim in held)
+
+
+def _is_over(context: MigrationContext, name: str) -> bool:
+    """Tell whether the command is dead, and the cluster has carried out its order, with the guest here or stopped."""
+    if is_claimed(context, name):
+        return False
+    live = cib.query_document(context.host)
+    seen = context.refresh().resource(name)
+    if seen is None or not seen.is_managed or seen.nodes not in ((), (context.here,)):
+        return False
+    is_half_restarted = not seen.nodes and move_constraint.has_restart(live.root, name)
+    return not is_half_restarted and rest.is_at_rest(context.host, live)
+
+
+def _remove_and_say(context: MigrationContext, name: str, end: float, say: Callable[[str], None]) -> None:
+    if apply_when_quiet(context.host, functools.partial(_remove, name, end)):
+        say(f"{name}: removed the constraint that an interrupted migration or restart left behind")
+
+
+def _remove(name: str, end: float, root: Element) -> None:
+    if move_constraint.find_end(root, name) == end:
+        move_constraint.remove(root, name)

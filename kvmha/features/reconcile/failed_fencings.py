@@ -1,0 +1,40 @@
+"""Have Pacemaker try a fencing again when its device answers. After ten failures it would wait for any other event.
+
+Invariant: nothing is fenced here. A changed attribute starts a transition, in which the scheduler decides as always.
+"""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha.cluster.state import fence_trials
+from kvmha.features.reconcile import causes
+from kvmha.tools.pacemaker.crm_attribute import Attribute
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.features.reconcile.retries import Retries
+
+ATTRIBUTE = "kvmha-fencing-retry"
+
+TIMEOUT_S = 20.0
+
+
+def retry_fencings(context: MigrationContext, retries: Retries) -> None:
+    """Do that on the coordinator. Raises CommandError, UserError, OSError."""
+    status = context.status
+    if not status.is_quorate or not any(node.is_dc and node.name == context.here for node in status.nodes):
+        return
+    failed = status.last_fencings("failed").keys() - {each.target for each in status.fencings if not each.completed}
+    for target in (node.name for node in status.nodes if node.is_unclean and node.name in failed):
+        subject = f"fencing of {target}"
+        cause = causes.why_no_fencing(context, fence_trials.gather_facts(context.host), target)
+        is_due = not cause
+        # A full /run holds up no fencing.
+        with contextlib.suppress(OSError):
+            is_due = retries.is_due(subject, cause)
+            if is_due:
+                retries.note_attempt(subject)
+        if is_due:
+            Attribute.named(ATTRIBUTE).write(context.host, f"{context.host.wall_clock():.0f}", timeout=TIMEOUT_S)

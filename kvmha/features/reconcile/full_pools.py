@@ -1,0 +1,184 @@
+"""Pause the guests of a thin pool of this node just before it is full, and resume them when there is room.
+
+A pool that fills up between two runs lets its writes wait without a limit: an error would detach the replicas on all
+nodes. No guest is paused then: QEMU would wait for its writes, and hold a thread of libvirt meanwhile.
+
+Invariant: only a guest with the mark of such a pause is resumed, and none of which another node may have a copy.
+"""
+
+from __future__ import annotations
+
+from kvmha import alert
+from kvmha.actions.pools import absent_nodes, measurement
+from kvmha.actions.pools.live_pools import open_pools
+from kvmha.errors import UserError
+from kvmha.features.reconcile.blocked_guests import has_copy_on
+from kvmha.ocf import state_file
+from kvmha.policy import guest_state, pool_state, pool_users, thin_room
+from kvmha.tools.block import thin_pools
+from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.pacemaker.cib import pool_disks
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from kvmha.features.migration.context import GuestResource, MigrationContext
+    from kvmha.policy.guest import GuestState
+    from kvmha.policy.pools import PoolDisk
+    from kvmha.tools.block.thin_pools import PoolSpace
+
+STATE_FILE = "thin-pools"
+"""Of a pool that is tight: its used ``data`` and ``metadata`` ``at`` the last look, and whether it was ``full``."""
+
+PARTS = ("data", "metadata")
+
+SECOND_LOOK_S, OLD_S = 2.0, 120.0
+"""The wait for a second look, where the last one is older than that."""
+
+
+def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Do what the pools of this node need; tell whether none is tight. Raises CommandError, UserError, OSError."""
+    host = context.host
+    disks = [disk for disk in pool_disks.read(context.cib).values() if disk.kind == "drbd"]
+    if not disks or not host.exists(thin_pools.NO_SPACE_TIMEOUT):
+        return True
+    # Any other value is the administrator's.
+    if host.read(thin_pools.NO_SPACE_TIMEOUT).strip() == thin_pools.DEFAULT_TIMEOUT:
+        host.run("sh", "-c", 'echo 0 > "$0"', thin_pools.NO_SPACE_TIMEOUT, timeout=thin_pools.STATUS_TIMEOUT_S)
+        say("writes to a full thin pool now wait until there is free space (no_space_timeout 0)")
+    spaces = thin_pools.query_spaces(host, sorted({disk.place for disk in disks}))
+    errors: list[str] = []
+    waiting = [guest for guest in _list_guests(context) if _read_mark(guest)]
+    resumed = [guest for guest in waiting if _resume(context, guest, spaces, say, errors)]
+    guards = [_PoolGuard(context, [disk for disk in disks if disk.place == place], say) for place in spaces]
+    has_changed = [guard.run(space) for guard, space in zip(guards, spaces.values())]
+    if resumed or any(has_changed):
+        # kvmha status shows the last sample.
+        measurement.measure_pools(open_pools(host, say))
+    if errors := errors + [error for guard in guards for error in guard.errors]:
+        raise UserError("; ".join(errors))
+    return waiting == resumed and not any(space.data.is_tight or space.metadata.is_tight for space in spaces.values())
+
+
+def _list_guests(context: MigrationContext) -> list[GuestResource]:
+    return [guest for guest in context.guests_on(context.here) if guest.identity.name]
+
+
+def _read_mark(guest: GuestResource) -> dict[str, str]:
+    return qemu_process.parse_no_room_mark(qemu_process.read_status_xml(guest.host, guest.identity))
+
+
+def _read_state(guest: GuestResource) -> GuestState | None:
+    """Return the state of a guest's process, unless it migrates."""
+    state, operation = qemu_process.read_operation(guest.host, guest.identity) or (None, "")
+    return None if operation.startswith("migration") else state
+
+
+def _resume(
+    context: MigrationContext, guest: GuestResource, spaces: Mapping[str, PoolSpace], say: Callable[[str], None],
+    errors: list[str],
+) -> bool:  # fmt: skip
+    """Resume a marked guest if there is room, and tell whether it waits no more. It may be from another node."""
+    mark, state = _read_mark(guest), _read_state(guest)
+    if not mark or state is None:
+        return False
+    is_paused, space = (state.state, state.reason) == ("paused", "user"), spaces.get(mark["pool"])
+    if (
+        is_paused
+        and space
+        and not thin_room.has_room_again(getattr(space, mark["part"]), free_at_pause=int(mark["free"]))
+    ):
+        return False
+    try:
+        libvirt = guest.libvirt(context.here)
+        if is_paused:
+            if _may_have_copy(context, guest):
+                return False
+            libvirt.resume(guest.identity)
+            say(f"{guest.name}: resumed, as the thin pool {mark['pool']} has free space")
+        libvirt.mark_no_room(guest.identity)
+    except LibvirtError as error:
+        errors.append(f"{guest.name}: not resumed, although {mark['pool']} has free space: {error}")
+        return False
+    return True
+
+
+def _may_have_copy(context: MigrationContext, guest: GuestResource) -> bool:
+    """Tell whether a migration has left the guest on another node too. Raises LibvirtError."""
+    seen = context.status.resource(guest.name)
+    if seen is not None and seen.nodes == (context.here,) and not (seen.pending or seen.is_failed or seen.is_blocked):
+        return False
+    return has_copy_on(guest, set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status))
+
+
+class _PoolGuard:
+    """One look at a pool. A guest that libvirt does not pause holds up no other."""
+
+    def __init__(self, context: MigrationContext, disks: list[PoolDisk], say: Callable[[str], None]) -> None:
+        self._context, self._host, self._disks, self._say = context, context.host, disks, say
+        self._place = disks[0].place
+        self.errors: list[str] = []
+
+    def run(self, space: PoolSpace) -> bool:
+        """Pause the pool's guests if it is about to fill; tell whether anything is new."""
+        host, place = self._host, self._place
+        last, is_tight = state_file.read(host, STATE_FILE, place), space.data.is_tight or space.metadata.is_tight
+        if not is_tight and not last:
+            return False
+        if not is_tight:
+            state_file.remove(host, STATE_FILE, place)
+            return True
+        before = last
+        if host.now() - float(last.get("at", "-inf")) > OLD_S:
+            before = self._note(space)
+            host.sleep(SECOND_LOOK_S)
+            space = thin_pools.query_spaces(host, [place]).get(place, space)
+        elapsed_s = max(host.now() - float(before["at"]), SECOND_LOOK_S)
+        self._note(space)
+        if space.is_full:
+            if not last.get("full"):
+                self._alert("is full, and takes no more writes", "data" if not space.data.free else "metadata")
+            return not last.get("full")
+        for part in PARTS:
+            if thin_room.is_about_to_fill(getattr(space, part), used_before=int(before[part]), elapsed_s=elapsed_s):
+                paused = [guest.name for guest in _list_guests(self._context) if self._pause(guest, space, part)]
+                if paused:
+                    self._alert(f"is nearly full; paused until there is free space: {', '.join(paused)}", part)
+                    return True
+        return bool(not last or last.get("full"))
+
+    def _note(self, space: PoolSpace) -> dict[str, str]:
+        values = {part: str(getattr(space, part).used) for part in PARTS}
+        values.update(at=f"{self._host.now():.1f}", full="yes" if space.is_full else "")
+        state_file.write(self._host, STATE_FILE, self._place, values)
+        return values
+
+    def _pause(self, guest: GuestResource, space: PoolSpace, part: str) -> bool:
+        state = _read_state(guest)
+        if state is None or state.state not in guest_state.AWAKE:
+            return False
+        status_xml = qemu_process.read_status_xml(self._host, guest.identity)
+        if not any(pool_users.is_named(disk, status_xml) for disk in self._disks):
+            return False
+        try:
+            libvirt = guest.libvirt(self._context.here)
+            # Marked first: a call that seems to fail may still pause it.
+            libvirt.mark_no_room(guest.identity, pool=self._place, part=part, free=str(getattr(space, part).free))
+            libvirt.suspend(guest.identity)
+        except LibvirtError as error:
+            self.errors.append(f"{guest.name}: not paused, although {self._place} is nearly full: {error}")
+            return False
+        self._say(f"{guest.name}: paused, as the thin pool {self._place} is nearly full")
+        return True
+
+    def _alert(self, problem: str, part: str) -> None:
+        name, here = self._disks[0].pool, self._context.here
+        remedy = (pool_state.MORE_ROOM["drbd"] if part == "data" else pool_state.MORE_METADATA).format(
+            place=self._place
+        )
+        sentence = f"pool {name}: {self._place} on {here} {problem} ({remedy}, or {pool_state.PRUNE_NOW})"
+        self._say(sentence)
+        message = alert.Alert(kind="pool-full", subject=name, sentence=sentence, facts={"node": here})
+        alert.send(self._host, message, seconds=measurement.ALERT_TIMEOUT_S)

@@ -1,0 +1,73 @@
+"""Have Pacemaker forget the stale entries in this node's history (tools/pacemaker/cib/stale_history).
+
+Invariant: the repair ends. It writes to the CIB, which starts the next run, so an entry gets ATTEMPTS at most.
+"""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha.features.reconcile.cancelled_monitors import list_cancelled_remarks
+from kvmha.ocf import state_file
+from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, rest
+from kvmha.tools.pacemaker.cib import history_marks, move_constraint, node_status, stale_history
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Document
+
+ATTEMPTS = 3
+ATTEMPTS_FILE = ("history", "attempts")
+
+
+def forget_migrations(context: MigrationContext) -> bool:
+    """Forget the migrations away from this node; tell whether nothing is left to do. Raises CommandError."""
+    host = context.host
+    live = cib.query_document(host)
+    root = live.root
+
+    def is_due(entry: stale_history.Entry) -> bool:
+        return entry.node == context.here and consent.may_act(live, context.status, entry.resource)
+
+    if not any(map(is_due, stale_history.list_ended_migrations(root))):
+        return True
+    # A command that moves guests is about to order the next move, and forgets them all at its end.
+    moved = move_constraint.constrained_resources(root)
+    if any(move_constraint.moving_until(root, name) > host.wall_clock() for name in moved):
+        return False
+    return ended_migrations.forget(host, is_due)
+
+
+def clear_last_failures(host: Host, here: str) -> bool:
+    """Clear the last failures of this node that are none; tell whether nothing is left to do. Raises CommandError."""
+    live = cib.query_document(host)
+    entries = [entry for entry in stale_history.list_probe_copies(live.root) if entry.node == here]
+    entries += list_cancelled_remarks(host, live, here)
+    noted = state_file.read(host, *ATTEMPTS_FILE) if entries else {}
+    attempts = {entry.key: int(noted.get(entry.key, "0")) for entry in entries}
+    failures = last_failures.LastFailures(host, cib.query_document, apply_when_quiet)
+    due = failures.select_clearable(live, [entry for entry in entries if attempts[entry.key] < ATTEMPTS])
+    if not due:
+        # Right after a probe the monitor has yet to begin, which starts no run.
+        return _remove_leftovers(host, live, here) and (not entries or rest.is_at_rest(host, live))
+    if node_status.has_pending_action(live.root) or not is_quiet(host):
+        return False
+    for entry in due:
+        attempts[entry.key] += 1
+    state_file.write(host, *ATTEMPTS_FILE, {key: str(count) for key, count in attempts.items()})
+    failures.clear(live, due)
+    return False
+
+
+def _remove_leftovers(host: Host, live: Document, here: str) -> bool:
+    """Remove the marks and counts of a repair that was killed; tell whether there were none."""
+    if history_marks.find_all(live.root):
+        apply_when_quiet(host, functools.partial(history_marks.remove_old, now=host.wall_clock()))
+        return False
+    counts = [(node, name) for node, name in last_failures.list_counts(live.root) if node == here]
+    if counts and is_quiet(host):
+        last_failures.remove_counts(host, counts)
+    return not counts

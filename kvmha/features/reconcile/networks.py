@@ -1,0 +1,209 @@
+"""Report the guests' networks that are cut on this node, keep guests from such nodes, and migrate this node's away.
+
+Invariant: a guest leaves only live, by a migration that kvmha balance would also make. Any other stays, and runs on.
+"""
+
+from __future__ import annotations
+
+import functools
+
+from kvmha import alert, decision_journal
+from kvmha.actions.command_frame.frame import operate
+from kvmha.cluster.facts.records import PRIMARY_AGENT
+from kvmha.cluster.state import node_bridges
+from kvmha.errors import UserError
+from kvmha.features.migration import balance
+from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.migrate import run_migration
+from kvmha.features.migration.supervision import Reporter
+from kvmha.features.reconcile.ports import put_ports_back
+from kvmha.ocf import state_file
+from kvmha.policy import cut_networks
+from kvmha.policy.claims import MIGRATE
+from kvmha.tools.libvirt import network_bridges
+from kvmha.tools.network import guest_networks, rtnetlink
+from kvmha.tools.pacemaker import consent
+from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
+from kvmha.tools.pacemaker.crm_attribute import Attribute
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from kvmha.cluster.facts import Facts
+    from kvmha.cluster.facts.records import GuestFacts
+    from kvmha.host import Host
+    from kvmha.policy.cut_networks import CutNetworks
+    from kvmha.tools.pacemaker.cib import Element
+
+TIMEOUT_S = 20.0
+
+ALERTED = "watch-alerted-cuts"
+"""State files by node: ``since`` of its last report for which this node has sent an alert."""
+
+NOT_BEFORE = "/run/kvmha/watch-stays"
+"""A folder with a file for each guest that could not leave: the time before which it is not tried again."""
+
+REFUSED_S, FAILED_S = 120.0, 3600.0
+"""Seconds until then, after a refusal and after a migration that was begun."""
+
+
+def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
+    """Put ports back, and write this node's report and the constraints; tell whether nothing was amiss anywhere.
+
+    Raises CommandError, OSError.
+    """
+    host, here = context.host, context.here
+    detached = put_ports_back(context, say)
+    _compare_uplinks(context, _list_needed(context, facts))
+    before = node_status.transient_attributes(context.document.root).get(here, {}).get(cut_networks.ATTRIBUTE, "")
+    reasons = _find_cut_networks(context, facts)
+    reasons.update({cut_networks.name_ports(guest): error for guest, error in detached.items() if error})
+    text = cut_networks.renew_report(before, reasons, now=host.wall_clock())
+    if text != before:
+        if facts.resources((PRIMARY_AGENT,)) and not is_quiet(host):
+            return False
+        Attribute.named(cut_networks.ATTRIBUTE).write(host, text, timeout=TIMEOUT_S)
+        say("; ".join(reasons.values()) or "all networks of the guests have a working uplink on this node again")
+    is_ranked = apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
+    _send_alerts(context, {**facts.cut_networks, here: cut_networks.parse_report(text)})
+    return is_ranked and not (text or detached or facts.cut_networks)
+
+
+def _compare_uplinks(context: MigrationContext, networks: list[str]) -> None:
+    """Tell the others of this node's bridges, and note which have an uplink there. The notes outlast those nodes."""
+    if not networks:
+        return
+    own = node_bridges.gather_bridges(context.host, networks)
+    by_node = node_bridges.query(context.host)
+    if by_node.pop(context.here, ()) != own:
+        node_bridges.publish(context.host, own)
+    for bridge in own:
+        others = {node: each.uplink for node in by_node for each in by_node[node] if each.network == bridge.network}
+        if others:
+            uplinks = (f"{uplink} on {node}" for node, uplink in others.items() if uplink)
+            guest_networks.expect_uplink(context.host, bridge.name, next(uplinks, ""))
+
+
+def _send_alerts(context: MigrationContext, reports: Mapping[str, CutNetworks | None]) -> None:
+    """Send an alert for each new report, from the first node without one: a cut node's mail may not get out."""
+    host = context.host
+    online = [node.name for node in context.status.nodes if node.is_online and node.kind == "member"]
+    if min(online, key=lambda node: (reports.get(node) is not None, node), default=context.here) != context.here:
+        return
+    for node, report in sorted(reports.items()):
+        if report is not None and state_file.read(host, ALERTED, node).get("since") != str(report.since):
+            state_file.write(host, ALERTED, node, {"since": str(report.since)})
+            cuts = (cut_networks.describe_cut(name, reason) for name, reason in report.reasons.items())
+            alert.tell(host, "network-cut", node, f"{node}: {'; '.join(cuts)}")
+
+
+def _list_needed(context: MigrationContext, facts: Facts) -> list[str]:
+    own = [guest for guest in facts.guests if consent.is_own(context.cib, guest.id)]
+    guests = [guest for guest in own if context.here in facts.allowed_nodes(guest.id)]
+    return sorted({name for guest in guests for name in _list_networks(guest)})
+
+
+def _find_cut_networks(context: MigrationContext, facts: Facts) -> dict[str, str]:
+    names = _list_needed(context, facts)
+    links = rtnetlink.links() if names else ()
+    cut = {}
+    for name in names:
+        behind = network_bridges.read_links(context.host, name) or [name]
+        reasons = [guest_networks.why_cut(context.host, each, links, timeout=TIMEOUT_S) for each in behind]
+        if all(reasons):
+            cut[name] = reasons[0]
+    return cut
+
+
+def _list_networks(guest: GuestFacts) -> tuple[str, ...]:
+    return guest.needs.networks if guest.needs is not None else ()
+
+
+def _list_usable(context: MigrationContext, facts: Facts, guest: str) -> list[str]:
+    usable = {node.name for node in context.status.nodes if node.is_online and not node.is_standby}
+    return [node for node in facts.allowed_nodes(guest) if node in usable]
+
+
+def _rank_nodes(context: MigrationContext, facts: Facts, root: Element) -> None:
+    reports = cut_networks.parse_node_reports(node_status.transient_attributes(root))
+    status, avoided = context.refresh() if reports else context.status, {}
+    for guest in facts.guests if reports else ():
+        seen = status.resource(guest.id)
+        if (
+            seen is not None
+            and editor.find_element(root, guest.id) is not None
+            and consent.is_own(context.cib, guest.id)
+        ):
+            cut = cut_networks.find_cut_nodes(reports, _list_networks(guest))
+            avoided[guest.id] = cut_networks.find_avoided(cut, _list_usable(context, facts, guest.id), seen.nodes)
+    unmanaged = [guest.id for guest in facts.guests if not consent.is_managed(context.document, status, guest.id)]
+    network_constraint.write(root, avoided, untouched=unmanaged)
+
+
+def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
+    """Migrate one guest whose network has been cut here for a while; the next run looks again. Tell if none is cut.
+
+    Raises CommandError.
+    """
+    host, report = context.host, facts.cut_networks.get(context.here)
+    if report is None or host.wall_clock() - report.since < cut_networks.PATIENCE_S or balance.cluster_errors(context):
+        return report is None
+    detached = {cut_networks.name_ports(guest) for guest, error in put_ports_back(context, say).items() if error}
+    still_cut = {*_find_cut_networks(context, facts), *detached}.intersection(report.reasons)
+    for guest in facts.guests:
+        seen = context.status.resource(guest.id)
+        names = (*_list_networks(guest), cut_networks.name_ports(guest.id))
+        cut = cut_networks.find_cut_nodes(facts.cut_networks, names)
+        targets = [node for node in _list_usable(context, facts, guest.id) if node not in cut]
+        is_here = seen is not None and seen.nodes == (context.here,)
+        if not (is_here and targets and still_cut.intersection(names) and _is_due(host, guest.id)):
+            continue
+        if not consent.may_act(context.document, context.status, guest.id):
+            continue
+        if not is_quiet(host):
+            break
+        try:
+            _migrate(host, guest.id, targets, cut[context.here], say)
+        except UserError as error:
+            _postpone(host, guest.id, REFUSED_S)
+            say(f"{guest.id}: stays without its network: {str(error).removeprefix(f'{guest.id}: ')}")
+        else:
+            apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
+            break
+    return False
+
+
+def _migrate(host: Host, name: str, targets: list[str], reason: str, say: Callable[[str], None]) -> None:
+    """Migrate a guest to the first of these nodes that can take it live. Raises UserError if none can."""
+    with operate(host, "cluster watch", name, kind=MIGRATE, details=reason, is_background=True) as operation:
+        context, refusals = MigrationContext(host), []
+        guest = context.guest(name)
+        for target in targets:
+            try:
+                plan, _seconds = balance.plan_live_migration(context, guest, context.here, target)
+                break
+            except UserError as error:
+                refusals.append(f"to {target}: {error}")
+        else:
+            raise UserError("; ".join(refusals))
+        operation.proceed()
+        _postpone(host, name, FAILED_S)
+        decision_journal.log_warning(f"{name}: migrates to {target}: {reason}", guests=(name,), target=target)
+        result = run_migration(context, guest, plan, Reporter(), compares_performance=False)
+        if result.is_well:
+            host.remove(f"{NOT_BEFORE}/{name}")
+        say(f"{name}: {result.move.state} ({result.move.reason or f'now on {target}, which has its network'})")
+        operation.end(0 if result.is_well else 1)
+
+
+def _is_due(host: Host, name: str) -> bool:
+    try:
+        return float(host.read(f"{NOT_BEFORE}/{name}")) <= host.wall_clock()
+    except (OSError, ValueError):
+        return True
+
+
+def _postpone(host: Host, name: str, seconds: float) -> None:
+    host.write(f"{NOT_BEFORE}/{name}", f"{host.wall_clock() + seconds:.0f}")

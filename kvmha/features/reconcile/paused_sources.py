@@ -1,0 +1,47 @@
+"""Have the cluster restart a guest that a failed migration has left paused, and blocked.
+
+The target may have written to its disks, so it must not go on from its memory here. on-fail=block is meant for a guest
+that keeps running; this one would wait for a person.
+
+Invariant: nothing is resumed or ended here. The cluster probes all nodes again, and decides by what it finds.
+"""
+
+from __future__ import annotations
+
+from kvmha.actions.pools import absent_nodes
+from kvmha.features.reconcile.blocked_guests import has_copy_on
+from kvmha.resources.virtual_domain import started_domains
+from kvmha.tools.pacemaker import consent, crm_resource
+from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
+from kvmha.tools.pacemaker.quiet_edit import is_quiet
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.features.migration.context import GuestResource, MigrationContext
+
+
+def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Clear the failure of those on this node; tell whether no guest is paused for a migration. Raises CommandError."""
+    paused = [guest for guest in context.guests_on(context.here) if is_paused_for_migration(guest)]
+    online = [node.name for node in context.status.nodes if node.is_online]
+    for guest in paused:
+        if not consent.may_act(context.document, context.status, guest.name):
+            continue
+        others = set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status)
+        if guest.blocked_on and not has_copy_on(guest, others) and is_quiet(context.host):
+            say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")
+            crm_resource.refresh_after_migration(
+                context.host, guest.name, online, runs_on=context.here, timeout=CLEANUP_TIMEOUT_S
+            )
+    # The failure of a migration that is still under way starts no run.
+    return not paused
+
+
+def is_paused_for_migration(guest: GuestResource) -> bool:
+    """Tell whether a guest of this node was paused for a hand-over."""
+    state = qemu_process.read_status(guest.host, guest.identity) if guest.identity.name else None
+    is_left_paused = state is not None and (state.state, state.reason) == ("paused", "migration")
+    return is_left_paused or started_domains.is_paused_as_stale(guest.host, guest.name, state)

@@ -1,0 +1,76 @@
+"""Have this node's replicas catch up one at a time, by the priority of their guests. So DRBD's rates are the link's.
+
+The order is set in the kernel, which goes on to the next disk by itself, and only among the devices that receive.
+A device also waits for one that its peer has paused (_drbd_may_sync_now in drbd_worker.c), so two nodes with lasting
+orders that differ would wait for each other for ever.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from kvmha.cluster.description import primary_role
+from kvmha.ocf import state_file
+from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.tools import drbd
+from kvmha.tools.drbd import resyncs
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.tools.drbd.resyncs import Resync
+
+STATE_FILE = ("resyncs", "order")
+"""By each minor number that is in the order, the one that it waits for."""
+
+
+def order_resyncs(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Set that order, or take it back from the devices that are done. Raises CommandError, OSError."""
+    host = context.host
+    noted = state_file.read(host, *STATE_FILE)
+    queue = _list_queue(context)
+    # An order in DRBD's configuration is the administrator's.
+    if len(queue) < 2 or any(resyncs.has_order(host, each.resource) for each in queue if str(each.minor) not in noted):
+        queue = []
+    minors = [each.minor for each in queue]
+    wanted = {str(minor): str(after) for minor, after in zip(minors, (resyncs.NO_MINOR, *minors))}
+    # drbdadm adjust removes the option.
+    is_kept = all(each.is_paused for each in queue[1:])
+    if wanted == noted and is_kept:
+        return True
+    changed = {minor: after for minor, after in wanted.items() if not is_kept or noted.get(minor) != after}
+    state_file.write(host, *STATE_FILE, {**noted, **dict.fromkeys(changed, "unknown")})
+    for minor in sorted(noted.keys() - wanted.keys()):
+        # A device that is down or detached refuses, and has lost the option.
+        host.run(*resyncs.order_argv(int(minor), resyncs.NO_MINOR), timeout=drbd.TIMEOUT, ok=None)
+    # From the first one on, so that no step closes a circle.
+    for minor, after in changed.items():
+        host.run(*resyncs.order_argv(int(minor), int(after)), timeout=drbd.TIMEOUT)
+    state_file.write(host, *STATE_FILE, wanted)
+    if wanted.keys() - noted.keys():
+        say(f"replicas catch up in this order: {', '.join(each.resource for each in queue)}")
+    return True
+
+
+def _list_queue(context: MigrationContext) -> list[Resync]:
+    """Return the devices that receive: those of running guests first, then by priority, then the quickest guest."""
+    live = context.cib
+    own = {each.params.get("drbd_resource") for each in live.primitives() if each.agent == primary_role.REPLICA_AGENT}
+    if not own:
+        return []
+    receiving = {each.minor: each for each in resyncs.query(context.host) if each.is_target and each.resource in own}
+    guests = {disk: guest for guest, disks in primary_role.list_ties(live).items() for disk in disks}
+    remaining: Counter[str] = Counter()
+    for each in receiving.values():
+        remaining[guests.get(each.resource, "")] += each.remaining_kib
+
+    def rank(resync: Resync) -> tuple[bool, int, int, str, int]:
+        name = guests.get(resync.resource, "")
+        seen = context.status.resource(name)
+        resource = live.resource(name)
+        priority = parse_score(live.effective(resource).meta.get("priority", "0")) if resource else 0
+        return not (seen and seen.nodes), -(priority or 0), remaining[name], name, resync.minor
+
+    return sorted(receiving.values(), key=rank)

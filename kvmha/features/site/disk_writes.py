@@ -1,0 +1,60 @@
+"""Read the mark of a disk: what tells, without its data, whether something has written to it since another mark."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import stat
+
+from kvmha.actions.guest_data.disk_identity import identify_stopped
+from kvmha.actions.pools import held_disks
+from kvmha.host import CommandError
+from kvmha.policy.disk_marks import DiskMark
+from kvmha.storage import layers
+from kvmha.tools.drbd import statistics
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.tools.domain.disks import Disk
+
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
+
+
+def read_mark(host: Host, disk: Disk) -> DiskMark:
+    """Return a disk's mark as this node sees it. The disk is not opened for writing, and not promoted."""
+    try:
+        disk = layers.locate(host, disk)
+        place = _digest([(each.label, each.image_format, each.slice, each.servers) for each in disk.images])
+        try:
+            status = os.stat(disk.path) if disk.path else None
+        except PermissionError:
+            # Below root_squash.
+            status = None
+    except (OSError, CommandError):
+        return DiskMark()
+    if status is not None and stat.S_ISREG(status.st_mode):
+        writes = _digest((status.st_size, status.st_mtime_ns))
+        return DiskMark(place=place, identity=identify_stopped(host, disk), writes=writes)
+    with contextlib.suppress(OSError, CommandError):
+        if status is not None:
+            return _count_writes(host, disk.path).replace(place=place)
+    return DiskMark(place=place)
+
+
+def _count_writes(host: Host, path: str) -> DiskMark:
+    """Return what this kernel has written to a device. ``diskseq`` (Linux 5.15) differs for each new device."""
+    folder = "/sys/dev/block/{}:{}".format(*host.device_number(path))
+    counter = _digest((host.read(BOOT_ID), host.read(f"{folder}/diskseq")))
+    replica = held_disks.find_replicas(host, [path]).get(path)
+    if replica is not None:
+        # DRBD's own count has the peer's writes too.
+        volumes = [each for each in statistics.query(host)[0] if each.resource == replica.resource]
+        return DiskMark(counter=counter, writes=_digest([each.counters.get("written") for each in volumes]))
+    # Sectors written, and discarded (the kernel's Documentation/block/stat.rst).
+    return DiskMark(counter=counter, writes=_digest(host.read(f"{folder}/stat").split()[6:14:7]))
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(repr(value).encode(errors="backslashreplace")).hexdigest()[:12]

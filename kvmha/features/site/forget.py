@@ -1,0 +1,96 @@
+"""kvmha site forget: delete a replica, or let a guest that was switched stay at the standby site for good.
+
+Invariant: a guest that stays keeps a record, by which a single machine backs it up and no pull makes a replica of it.
+"""
+
+from __future__ import annotations
+
+from kvmha.errors import UserError
+from kvmha.features.site import pull, pull_disks, replica_files
+from kvmha.features.site.link import link_to_home, refuse_alive
+from kvmha.host import CommandError
+from kvmha.policy import site_switch
+from kvmha.policy.site import REPLICA, TAKEN, Replica
+from kvmha.policy.site_messages import GUESTS
+from kvmha.remedy import advise
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.features.site.standby import Standby
+    from kvmha.policy.site import SiteState
+
+
+def check_forget(standby: Standby, guest: str) -> Replica:
+    """Return a replica if it may be deleted. Raises UserError, CommandError."""
+    replica = standby.find(guest)
+    if replica.state != REPLICA or (replica.disks and standby.is_guest(replica)):
+        raise UserError(
+            f"{guest}: is a guest of {standby.name}",
+            advise(f"kvmha site back {guest}", "makes it a site replica again"),
+        )
+    return replica
+
+
+def forget_replica(standby: Standby, guest: str) -> None:
+    """Delete the disks and the record of a replica that the caller holds; its backups stay.
+
+    Raises UserError, CommandError.
+    """
+    replica = check_forget(standby, guest)
+    unused = (*replica.old_disks, *replica.disks.values())
+    replica = standby.update(guest, backup="", at=0.0, next_backup="", disks={}, old_disks=unused)
+    if pull_disks.give_up(standby, replica).old_disks:
+        raise CommandError((f"{guest}:",), "not all disks of its site replica could be deleted (run the command again)")
+    standby.forget(guest)
+    replica_files.synchronize(standby)
+    pull.log(guest, "its site replica is deleted by kvmha site forget")
+
+
+def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
+    """Return a guest's record if it may stay: its home has removed it, or is lost. Raises UserError, CommandError."""
+    replica, link = standby.find(guest), link_to_home(standby)
+    if replica.state != TAKEN or not standby.is_guest(replica) or (replica.point and not replica.is_at_point):
+        again = advise(f"kvmha site switch {guest} {'--lost' if is_lost else ''}")
+        raise UserError(f"{guest}: is not a guest of {standby.name} yet", "first run " + again)
+    if is_lost:
+        refuse_alive(
+            link,
+            standby.report,
+            "run " + advise(f"kvmha guest remove {guest}", place="there") + ", then this command without --lost",
+        )
+        return replica
+    try:
+        guests = link.open(GUESTS)[0].guests
+    except UserError as error:
+        raise UserError(
+            f"{error}\n"
+            + advise(f"kvmha site forget {guest} --lost", condition=f"if {link.other} is gone for good, run")
+        ) from None
+    if any(site_switch.is_meant(site_switch.name_taken(replica), each.guest, each.uuid) for each in guests):
+        ways = (
+            advise(f"kvmha site back {guest}", "returns it")
+            + "; to keep it here, first run "
+            + advise(f"kvmha guest remove {guest}", place="there")
+        )
+        raise UserError(f"{guest}: {link.other} still has it", ways)
+    return replica
+
+
+def let_stay(standby: Standby, replica: Replica, *, is_lost: bool) -> None:
+    """Make a guest that the caller holds an ordinary one. Raises UserError, CommandError."""
+    guest, now = replica.guest, standby.host.wall_clock()
+    record = Replica(guest=guest, uuid=replica.uuid, state=TAKEN, turn=replica.turn, at=now, is_after_loss=is_lost)
+
+    def change(state: SiteState) -> SiteState:
+        replicas = {name: each for name, each in state.replicas.items() if name != guest}
+        return state.replace(replicas=replicas, moved={**state.moved, guest: record})
+
+    standby.change_state(change)
+    pull.log(guest, f"stays at {standby.name} for good, by kvmha site forget")
+
+
+def forget_moved(standby: Standby, guest: str) -> None:
+    """Remove the record of a guest that has stayed, and was removed since. Raises UserError, CommandError."""
+    standby.change_state(
+        lambda state: state.replace(moved={name: each for name, each in state.moved.items() if name != guest})
+    )

@@ -1,0 +1,192 @@
+"""The switch after the loss of the guests' home, at the standby: all at once, and a person accepts what is lost.
+
+Invariant: a guest is recorded as taken before it is started, so that a home that returns hears of it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+
+from kvmha.actions.backup_store.stored_guest import read_priority, sort_for_arrival
+from kvmha.errors import UserError
+from kvmha.features.site import arrival, busy_replicas, pull, replica_checks, switch
+from kvmha.features.site.earlier_point import EarlierPoints
+from kvmha.features.site.link import refuse_alive
+from kvmha.host import CommandError
+from kvmha.nodes import parallel
+from kvmha.policy import site_switch
+from kvmha.policy.site import REPLICA, TAKEN, TAKING, age_s
+from kvmha.policy.site_messages import Arrival
+from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
+from kvmha.record import Record
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from kvmha.actions.backup_store.stored_guest import StoredGuest
+    from kvmha.features.site.link import Link
+    from kvmha.features.site.standby import Standby
+    from kvmha.policy.site import Replica
+
+REPOSITORY_TIMEOUT_S = 10.0
+
+LAST_PULLS_S = 180.0
+"""For the last pulls of all guests, which are down meanwhile. A backup that has come by then is still written."""
+
+
+class Quote(Record):
+    """What a guest loses."""
+
+    guest: str
+    loss_s: float = 0.0
+    """0 for one whose last data are here."""
+    error: str = ""
+    """Why it cannot be started."""
+
+
+class LostSwitch:
+    """One switch, before and after a person has confirmed it. Methods raise UserError, CommandError."""
+
+    def __init__(self, standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints | None = None) -> None:
+        """Choose these guests, or without names all, if the home is silent."""
+        self._standby, self._link, self._points = standby, link, points or EarlierPoints(standby)
+        self._stored: dict[str, StoredGuest] = {}
+        self._errors: dict[str, str] = {}
+        self._guests = []
+        replicas = switch.choose_replicas(standby, names)
+        self.refuse_alive()
+        for replica in replicas:
+            if not names and site_switch.is_done(replica) and not self._points.is_given:
+                standby.report(f"{replica.guest}: has been switched already")
+            elif not names and replica.state == REPLICA and self._is_left_out(replica):
+                why = "removed" if replica.removed_at else "stopped"
+                standby.report(f"{replica.guest}: left out: it was {why} at {link.other} (name the guest to start it)")
+            else:
+                self._guests.append(replica.guest)
+
+    def _is_left_out(self, replica: Replica) -> bool:
+        """Tell whether a guest was removed or stopped; for an earlier point, whether it was then."""
+        if self._points.is_given and (replica.removed_at or replica.was_stopped):
+            with contextlib.suppress(UserError, CommandError):
+                then = self._points.find_witness(replica)
+                names = {replica.guest, self._points.choose(replica).made_as}
+                return bool(names & set(then.stopped)) or not names & set(then.guests or names)
+        return bool(replica.removed_at or replica.was_stopped)
+
+    def refuse_alive(self) -> None:
+        """Refuse unless the home is silent."""
+        refuse_alive(self._link, self._standby.report, "run the command without --lost")
+
+    @contextlib.contextmanager
+    def prepare(self) -> Iterator[None]:
+        """Hold the replicas, whatever works on them, and bring them as far as they can be."""
+        standby = self._standby
+        with busy_replicas.seize(standby, self._guests):
+            waiting = [guest for guest in self._guests if switch.is_at_home(standby, standby.find(guest))]
+            has_repository = bool(waiting) and not self._points.is_given and self._has_repository()
+            deadline = standby.host.now() + LAST_PULLS_S
+            for guest in waiting if has_repository else ():
+                if standby.host.now() >= deadline:
+                    standby.report(
+                        f"{guest}: no time is left for a last pull, so its site replica is used as it is (kvmha site "
+                        "pull has no time limit)"
+                    )
+                    continue
+                try:
+                    standby.report(
+                        f"{guest}: the repository of {self._link.other} still answers, so the newest backup is pulled "
+                        "first"
+                    )
+                    pull.pull_guest(standby, guest, deadline=deadline)
+                except (UserError, CommandError, OSError) as error:
+                    standby.report(f"{guest}: its last pull has failed: {error}")
+                    if standby.host.now() < deadline and not self._has_repository():
+                        break
+            for guest in self._guests:
+                with self._noting_error(guest):
+                    replica_checks.verify_after_loss(standby, pull.finish_update(standby, standby.find(guest)))
+            yield
+
+    @contextlib.contextmanager
+    def _noting_error(self, guest: str) -> Iterator[None]:
+        try:
+            yield
+        except (UserError, CommandError) as error:
+            self._errors[guest] = str(error)
+
+    def _has_repository(self) -> bool:
+        try:
+            pull.open_other(self._standby.host, self._standby.settings).snapshots(timeout=REPOSITORY_TIMEOUT_S)
+        except (UserError, CommandError):
+            return False
+        return True
+
+    def quote(self) -> list[Quote]:
+        """Return what each guest loses, in the order of their start; change nothing."""
+        standby, errors = self._standby, self._errors
+        if hook_error := arrival.find_hook_error(standby.host, standby.settings):
+            standby.report(hook_error)
+        for guest in [guest for guest in self._guests if guest not in errors]:
+            with self._noting_error(guest):
+                self._check(standby.find(guest))
+        state, now = standby.read_state(), standby.host.wall_clock()
+        quotes = []
+        by_priority = sorted(self._stored.items(), key=lambda item: -read_priority(item[1]))
+        for guest in sort_for_arrival(dict(by_priority)):
+            replica = state.replicas[guest]
+            is_behind = self._is_new(replica) or (replica.is_after_loss and not replica.stage)
+            if earlier := self._points.find(replica):
+                replica, is_behind = replica.replace(at=earlier.at), True
+            quotes.append(Quote(guest=guest, loss_s=max(age_s(replica, state.pull, now), 1.0) if is_behind else 0.0))
+        return [*quotes, *(Quote(guest=guest, error=error) for guest, error in errors.items())]
+
+    def _is_new(self, replica: Replica) -> bool:
+        """Tell whether the home may have run a guest since the backup that its replica has."""
+        return replica.stage in GIVEN_UP or switch.is_at_home(self._standby, replica)
+
+    def _check(self, replica: Replica) -> None:
+        standby = self._standby
+        if earlier := self._points.check(replica):
+            self._stored[replica.guest] = earlier
+            return
+        stored = switch.read_whole(standby, replica.replace(backup=replica.next_backup or replica.backup))
+        for note in standby.check_start(replica, stored):
+            standby.report(f"{replica.guest}: {note.removeprefix(f'{replica.guest}: ')}")
+        self._stored[replica.guest] = stored
+
+    def start(self, quotes: Sequence[Quote], *, wait_s: float) -> list[Arrival]:
+        """Start the guests in that order, none waiting for another, and return what came of each."""
+        standby, started, failed = self._standby, [], []
+        for quote in quotes:
+            try:
+                if quote.error:
+                    raise UserError(quote.error)
+                started.append(self._start_guest(standby.find(quote.guest)))
+            except (UserError, CommandError) as error:
+                failed.append(arrival.describe_failure(quote.guest, error))
+        results: list[Arrival] = parallel.run_parallel(
+            *(functools.partial(switch.welcome, standby, each, self._stored[each.guest], wait_s) for each in started)
+        )
+        for result in results:
+            switch.record_served(standby, result)
+        return [*results, *failed]
+
+    def _start_guest(self, replica: Replica) -> Replica:
+        standby, guest, replica = self._standby, replica.guest, self._points.record(replica)
+        if self._is_new(replica):
+            now, is_released = standby.host.wall_clock(), replica.stage == RELEASED
+            # A guest on its way back may have been started by hand: its home lacks all since the backup that it has.
+            since = min(replica.at or now, now) if is_released else now
+            replica = standby.update(
+                guest, state=TAKEN, is_after_loss=True, turn=site_switch.choose_turn(now, replica.turn),
+                switched_at=since, stage=STARTED if is_released else "",
+            )  # fmt: skip
+            arrival.log(guest, f"{guest}: taken by {standby.name}, as {self._link.other} was declared lost")
+        elif replica.state != TAKEN:
+            replica = standby.update(guest, state=TAKEN, stage=STARTED if replica.state == TAKING else replica.stage)
+        replica = self._points.go_back(replica)
+        standby.report(f"{guest}: starting at {standby.name}")
+        standby.start(replica, self._stored[guest])
+        return standby.update(guest, stage=STARTED)

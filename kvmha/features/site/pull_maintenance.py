@@ -1,0 +1,99 @@
+"""What kvmha-backup.timer does in a cluster, for a single machine: back up its guests, and maintain its repository."""
+
+from __future__ import annotations
+
+from kvmha import alert
+from kvmha.features.backup import machine_backup
+from kvmha.features.backup.maintenance import Maintenance
+from kvmha.features.site.pull_disks import FAILURES
+from kvmha.features.site.pull_round import FAILED, UPDATED, PullOutcome
+from kvmha.nodes.lock import HeldError
+from kvmha.policy import site_pull
+from kvmha.policy.backup_plan import ClusterBackups
+from kvmha.policy.backup_upkeep import RETRY_S
+from kvmha.policy.site import REPLICA, describe_pulled
+from kvmha.policy.site_status import NOT_BACKED_UP
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.features.site.standby import Standby
+    from kvmha.policy.site import Replica, SiteState
+    from kvmha.tools.restic import Restic
+
+
+def back_up_guests(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
+    """Back up the guests that have come here by a switch, and are due. Raises UserError, CommandError."""
+    for guest in _list_guests(standby.read_state()):
+        if not standby.backup.of_guest(guest).every_s:
+            continue
+        failure, record = "", None
+        try:
+            with standby.hold(guest):
+                record = _list_guests(standby.read_state()).get(guest)
+                if record is None or not _is_due(standby, record):
+                    continue
+                message = f"backed up as {standby.back_up(guest).id}" if operation.proceed() else "would be backed up"
+        except HeldError:
+            continue
+        except FAILURES as error:
+            message = failure = f"{NOT_BACKED_UP}: " + str(error).removeprefix(f"{guest}: ")
+        if operation.proceed() and record is not None:
+            fields = site_pull.note_failure(record, failure, standby.host.wall_clock())
+            if guest in standby.read_state().replicas:
+                standby.update(guest, **fields)
+            else:
+                standby.update_moved(guest, **fields)
+        yield PullOutcome(guest=guest, result=FAILED if failure else UPDATED, message=message)
+
+
+def _list_guests(state: SiteState) -> dict[str, Replica]:
+    """Return the records of all that may run here: also by hand after they were given up, and for good."""
+    here = {name: each for name, each in state.replicas.items() if each.state != REPLICA}
+    return {**state.moved, **here}
+
+
+def _is_due(standby: Standby, record: Replica) -> bool:
+    return standby.is_active(record) and machine_backup.is_due(standby.host, standby.backup, record.guest)
+
+
+def maintain_repository(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
+    """Do the tasks that are due, as a cluster would. Raises UserError, CommandError."""
+    maintenance = _MachineMaintenance(standby)
+    if not operation.proceed(by_transaction=True):
+        yield from (PullOutcome(guest=address, result=UPDATED, message=words) for address, words in maintenance.plan())
+        return
+    for problem in maintenance.run():
+        if problem.is_alert_due:
+            alert.tell(standby.host, "backup-damaged", problem.address, problem.sentence)
+        yield PullOutcome(guest=problem.address, result=FAILED, message=problem.problem)
+
+
+class _MachineMaintenance(Maintenance):
+    """The maintenance with the records of a single machine, whose only guests are those that have come by a switch."""
+
+    def __init__(self, standby: Standby) -> None:
+        super().__init__(standby.host)
+        self._standby = standby
+
+    def read(self) -> ClusterBackups:
+        state, now = self._standby.read_state(), self.host.wall_clock()
+        kept, pulled_at = describe_pulled(state)
+        # Nothing records the backups of the guests that run here; a copy that finds nothing new costs little.
+        has_guests, kept = bool(_list_guests(state)), {**dict.fromkeys(state.moved, ()), **kept}
+        stored_at = max(pulled_at, now - now % RETRY_S) if has_guests else pulled_at
+        return ClusterBackups(settings=self._standby.backup, upkeep=state.pull.upkeep, pulled=kept, pulled_at=stored_at)
+
+    def record(self, **fields: object) -> None:
+        short = {key: it[: site_pull.FAILURE_LIMIT] if isinstance(it, str) else it for key, it in fields.items()}
+        self._standby.change_state(
+            lambda state: state.replace(pull=state.pull.replace(upkeep=state.pull.upkeep.replace(**short)))
+        )
+
+    def choose_task(self, due: Sequence[str]) -> str:
+        return due[0]
+
+    def create_repository(self, restic: Restic, like: Restic) -> None:
+        self._standby.create_repository(restic, like)

@@ -1,0 +1,43 @@
+"""What kvmha-site-pull.timer does on the node whose turn it is: pull, maintain a single machine, and alert."""
+
+from __future__ import annotations
+
+from kvmha.cluster.description import site_yaml
+from kvmha.errors import UserError
+from kvmha.features.site import double_run, link, pull_alerts, pull_maintenance
+from kvmha.features.site.pull_disks import FAILURES
+from kvmha.features.site.pull_round import FAILED, LEFT, PullOutcome, PullRound
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.features.site.standby import Standby
+
+
+def has_turn(standby: Standby) -> bool:
+    """Tell whether this node pulls by the timer. While none can, the replicas' ages tell. Raises CommandError."""
+    try:
+        return not standby.choose_node()
+    except UserError:
+        return False
+
+
+def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
+    """Yield what comes of each step; the others go on if the other site is lost. Raises UserError, CommandError."""
+    is_machine = standby.host.exists(site_yaml.PATH)
+    if is_machine:
+        yield from pull_maintenance.back_up_guests(standby, operation)
+    try:
+        yield from PullRound(standby, is_due=True).run(operation)
+    except FAILURES as error:
+        state = standby.read_state()
+        result = FAILED if state.replicas or not state.moved else LEFT
+        yield PullOutcome(guest=standby.settings.of or "", result=result, message=f"not pulled: {error}")
+    if operation.proceed(by_transaction=True):
+        link.record_clock(standby)
+        double_run.query_home(standby)
+        pull_alerts.send_alerts(standby)
+    if is_machine:
+        yield from pull_maintenance.maintain_repository(standby, operation)

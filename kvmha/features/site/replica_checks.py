@@ -1,0 +1,147 @@
+"""Compare the disks of a replica with its backup, and mend them. The caller holds the replica.
+
+Invariant: a difference is recorded before it is mended, so nothing starts from the disks in between. The disks of a
+guest that may have run here are its newest data, and are never compared.
+"""
+
+from __future__ import annotations
+
+import contextlib
+
+from kvmha import alert, system_log
+from kvmha.actions.backup_store import catalog, disk_comparison, stored_disks
+from kvmha.actions.backup_store.repository import open_repository
+from kvmha.errors import UserError
+from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
+from kvmha.policy import disk_marks
+from kvmha.policy.disk_marks import SAME, UNSEEN, WRITTEN
+from kvmha.policy.site_switch import UNDONE
+from kvmha.remedy import advise
+from kvmha.tools.restic import RepositoryLockedError
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.features.site.standby import Standby
+    from kvmha.policy.site import Replica
+    from kvmha.policy.stored_backups import Backup
+    from kvmha.tools.restic import Restic
+
+ALERT = "site-replica-damaged"
+
+
+def record_disks(standby: Standby, replica: Replica) -> Replica:
+    """Record that the disks, to which nothing writes now, hold the backup that the record names."""
+    return standby.update(replica.guest, marks=standby.read_marks(replica), damage="")
+
+
+def check(standby: Standby, replica: Replica) -> Replica:
+    """Compare and mend a replica if something speaks against its disks. Raises UserError, CommandError."""
+    return _compare_unless(standby, replica, (SAME, UNSEEN))
+
+
+def verify(standby: Standby, replica: Replica) -> Replica:
+    """Do the same unless its disks prove that they are unchanged: before a switch stops the guest at home."""
+    return _compare_unless(standby, replica, (SAME,))
+
+
+def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
+    """Do the same while the guest is down. Raises UserError only for disks that were written to, and are not mended.
+
+    A device is not read for a mere doubt, which any other node than that of the last pull has.
+    """
+    verdict = standby.judge_disks(replica) if _is_comparable(replica) else SAME
+    if verdict in (SAME, UNSEEN) or standby.is_guest(replica):
+        return replica
+    reason = "a device does not show whether it was written, and comparing it would delay the start"
+    if verdict == WRITTEN or any(mark.identity for mark in standby.read_marks(replica).values()):
+        try:
+            # Without a lock, which a prune would refuse.
+            own = open_repository(standby.host, standby.backup, is_read_only=True)
+            return _compare_all(standby, own, replica, find_backup(own, replica))
+        except FAILURES as error:
+            reason = str(error).removeprefix(f"{replica.guest}: ")
+        if verdict == WRITTEN or standby.find(replica.guest).damage:
+            raise UserError(
+                f"{replica.guest}: its site replica has been written to, and cannot be repaired: {reason} (make "
+                f"{standby.backup.repository} readable, and repeat the command)"
+            )
+    standby.report(f"{replica.guest}: its site replica may have changed since the last pull: {reason}")
+    return replica
+
+
+def compare_due(standby: Standby, replica: Replica) -> Replica:
+    """Check a replica, and compare the day's part of it. Raises UserError, CommandError."""
+    host, now, replica = standby.host, standby.host.wall_clock(), check(standby, replica)
+    last_at = replica.part_compared_at
+    if not _is_comparable(replica) or not disk_marks.is_part_due(last_at, now) or standby.is_guest(replica):
+        return replica
+    own = open_repository(host, standby.backup)
+    # The part of a day on which the repository is pruned waits for the next pull.
+    with contextlib.suppress(RepositoryLockedError):
+        backup = find_backup(own, replica)
+        for target in sorted(replica.disks.keys() & backup.disks.keys()):
+            pieces = disk_marks.choose_pieces(backup.disks[target], last_at, now)
+            disk = standby.open_disk(replica.disks[target])
+            if not disk_comparison.is_same_disk(host, own, backup, target, disk, pieces=pieces, say=standby.report):
+                return _mend(standby, own, replica, backup, target)
+        compared_at = disk_marks.advance_compared(replica.compared_at, last_at, now)
+        return standby.update(replica.guest, compared_at=compared_at, part_compared_at=now)
+    return standby.find(replica.guest)
+
+
+def _is_comparable(replica: Replica) -> bool:
+    has_not_run = replica.stage in ("", UNDONE)
+    return has_not_run and bool(replica.backup) and not replica.next_backup
+
+
+def _compare_unless(standby: Standby, replica: Replica, trusted: tuple[str, ...]) -> Replica:
+    if not _is_comparable(replica) or standby.judge_disks(replica) in trusted or standby.is_guest(replica):
+        return replica
+    own = open_repository(standby.host, standby.backup)
+    return _compare_all(standby, own, replica, find_backup(own, replica))
+
+
+def find_backup(own: Restic, replica: Replica) -> Backup:
+    """Return the backup that a replica's record names. Raises UserError, CommandError."""
+    for backup in catalog.find_backups(own):
+        if backup.id == replica.backup:
+            made_as = backup.made_as if backup.guest == replica.guest else backup.made_as or backup.guest
+            return backup.replace(guest=replica.guest, made_as=made_as)
+    raise UserError(f"{replica.guest}: its backup {replica.backup} was removed", "run " + advise("kvmha site pull"))
+
+
+def _compare_all(standby: Standby, own: Restic, replica: Replica, backup: Backup) -> Replica:
+    host, guest, now = standby.host, replica.guest, standby.host.wall_clock()
+    disks = {target: standby.open_disk(disk) for target, disk in replica.disks.items() if target in backup.disks}
+    # First, so that a write during the comparison shows afterwards.
+    marks = standby.read_marks(replica)
+    standby.report(f"{guest}: comparing its site replica with backup {backup.id}")
+    for target, disk in sorted(disks.items()):
+        if not disk_comparison.is_same_disk(host, own, backup, target, disk, say=standby.report):
+            return _mend(standby, own, replica, backup, target)
+    return standby.update(guest, marks=marks, damage="", compared_at=now, part_compared_at=now)
+
+
+def _mend(standby: Standby, own: Restic, replica: Replica, backup: Backup, target: str) -> Replica:
+    """Tell people that a disk differs, and make all disks those of the backup."""
+    host, guest, now = standby.host, replica.guest, standby.host.wall_clock()
+    if not replica.damage:
+        damage = f"{target} differs from backup {backup.id}"
+        remedy = f"find out what writes to {replica.disks[target].name}, and check its storage"
+        text = f"{guest}: its site replica at {standby.name} is damaged, and is being repaired: {damage} ({remedy})"
+        standby.report(text)
+        alert.tell(host, ALERT, guest, text)
+        replica = standby.update(guest, damage=damage)
+    disks = {each: standby.open_disk(disk) for each, disk in replica.disks.items() if each in backup.disks}
+    if any(disk_comparison.query_size(host, disk) < backup.disks[each] for each, disk in disks.items()):
+        # Another image lies in its place. Without a backup before, an update makes new disks.
+        update = DiskUpdate(standby, own, standby.update(guest, backup=""), None, backup)
+        update.prepare()
+        replica = update.finish()
+    else:
+        for each, disk in sorted(disks.items()):
+            stored_disks.restore_disk(host, own, backup, each, disk, say=standby.report)
+    standby.report(f"{guest}: its site replica is repaired")
+    system_log.write("kvmha", f"{guest}: its site replica is repaired", fields={"EVENT": "site", "GUEST": guest})
+    marks = standby.read_marks(replica)
+    return standby.update(guest, marks=marks, damage="", mended_at=now, compared_at=now, part_compared_at=now)

@@ -1,0 +1,109 @@
+"""Give a guest the definition, the UEFI variables and the TPM that it had at a snapshot."""
+
+from __future__ import annotations
+
+from kvmha.actions.guest_config import change, renamed_definition
+from kvmha.actions.guest_config.guest_store import GuestStore
+from kvmha.actions.guest_data import guest_files, live_cluster
+from kvmha.errors import UserError
+from kvmha.firmware import paths
+from kvmha.host import CommandError
+from kvmha.tools.domain import boot_order, differences, drives
+from kvmha.tools.domain.disks import parse_hard_disks
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.actions.guest_config.change import GuestChange
+    from kvmha.actions.guest_config.guest_store import ChangeOptions
+    from kvmha.features.snapshots.snapshot_records import SnapshotRecord
+    from kvmha.host import Host
+    from kvmha.tools.pacemaker.cib import Document
+
+
+def find_definition(document: Document, guest: str, record: SnapshotRecord) -> str:
+    """Return a snapshot's definition for the guest as it is called now; empty unless the cluster keeps that.
+
+    A medium that has left its drive since does not come back: it may be an installer, or a file that is gone.
+    """
+    if not record.definition or not live_cluster.find_params(document, guest).get("definition"):
+        return ""
+    current = change.read_kept_text(document, guest)
+    xml = boot_order.with_boot_once(renamed_definition.follow_rename(record.definition, current), "")
+    loaded = {drive.source for drive in drives.list_drives(current)}
+    for drive in (drive for drive in drives.list_drives(xml) if drive.source and drive.source not in loaded):
+        xml = drives.with_medium(xml, drive.target, "")
+    return xml
+
+
+def describe_changes(document: Document, guest: str, record: SnapshotRecord) -> list[str]:
+    """Return what a snapshot's definition would change in the guest's."""
+    xml = find_definition(document, guest, record)
+    return differences.describe_differences(change.read_kept_text(document, guest), xml) if xml else []
+
+
+class RestoredDefinition:
+    """A snapshot's record, checked for a guest. Raises UserError."""
+
+    def __init__(
+        self, host: Host, document: Document, guest: str, record: SnapshotRecord, options: ChangeOptions
+    ) -> None:
+        self._host, self._guest, self._record, self._options = host, guest, record, options
+        self._params, current = (
+            live_cluster.find_params(document, guest),
+            live_cluster.read_definition(host, document, guest),
+        )
+        self._kept = find_definition(document, guest, record)
+        self.xml = self._kept or current
+        """What the guest is started from afterwards."""
+        now = parse_hard_disks(current)
+        for target, disk in parse_hard_disks(self.xml).items():
+            # Its old source may be deleted, or another guest's by now.
+            if target not in now or now[target].image.label != disk.image.label:
+                expected = "a snapshot cannot be restored after a disk was moved or removed"
+                raise UserError(
+                    f"{guest}: {target} was {disk.image.label} at the time of the snapshot, and is not now ({expected})"
+                )
+        if self._kept:
+            self._store = GuestStore(host, document, options)
+            self._store.check(self._plan())
+        self._report(document)
+
+    def _plan(self) -> GuestChange:
+        store = self._store
+        return change.plan_update(
+            self._host, store.live, store.described, self._guest, self._kept, source="the snapshot's definition",
+            author=self._options.author,
+        )  # fmt: skip
+
+    def _report(self, document: Document) -> None:
+        report, guest = self._options.report, self._guest
+        if not self._kept:
+            report(
+                f"{guest}: its definition is not restored, as the cluster does not keep it, or did not keep it at "
+                "that time"
+            )
+        for line in describe_changes(document, guest, self._record):
+            report(f"    {line}")
+        wanted = paths.parse_paths(self.xml).keys()
+        if lacking := wanted - self._record.firmware.keys():
+            report(f"{guest}: {paths.describe(lacking)}: not in the snapshot, and not changed")
+        if self._options.is_dry_run and wanted - lacking:
+            report(f"{guest}: {paths.describe(wanted - lacking)} would be restored")
+
+    def write(self) -> None:
+        """Give them to the guest, which the cluster keeps stopped. Raises CommandError, OSError."""
+        guest, report = self._guest, self._options.report
+        try:
+            if self._kept:
+                self._store.read()
+            if self._kept and (planned := self._plan()).stored != planned.previous:
+                self._store.write(planned)
+                report(f"{guest}: definition restored, revision {planned.stored.revision}")
+        except UserError as error:
+            # No refusal any more: its disks are written.
+            raise CommandError((f"{guest}:",), f"its definition is not restored: {error}") from None
+        if files := self._record.firmware:
+            notes = guest_files.restore_firmware(self._host, guest, self._params, self.xml, files)
+            # What the snapshot lacks was said before.
+            for note in (*notes.restored, *notes.not_copied):
+                report(f"{guest}: {note}")

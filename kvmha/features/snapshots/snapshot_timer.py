@@ -1,0 +1,179 @@
+"""What kvmha-snapshot.timer does on a node: make room in the pools, make due snapshots, remove expired ones."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+
+from kvmha import alert
+from kvmha.actions.backup_store import cluster_records
+from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.guest_data import live_cluster, removed_snapshots, snapshot_volumes
+from kvmha.actions.guest_data.thin_replicas import NotThinError
+from kvmha.cluster.state import cluster_source
+from kvmha.errors import UserError
+from kvmha.features.snapshots import new_snapshot
+from kvmha.features.snapshots.snapshot_images import GuestImages
+from kvmha.features.snapshots.snapshot_records import SnapshotRecords
+from kvmha.host import CommandError, CommandMissing
+from kvmha.nodes import own_name
+from kvmha.nodes.lock import HeldError
+from kvmha.policy import backup_plan, disk_snapshots
+from kvmha.policy.claims import READ
+from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, TIMER
+from kvmha.policy.units import parse_duration
+from kvmha.tools import drbd
+from kvmha.tools.pacemaker import cib, pacemaker_errors
+from kvmha.tools.systemd import timer_rest
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from contextlib import AbstractContextManager
+
+    from kvmha.actions.command_frame.frame import Operation
+    from kvmha.actions.guest_data.snapshot_create import NewSnapshot
+    from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
+    from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.disk_snapshots import DiskSnapshot
+
+
+class SnapshotTimer:
+    """One run of the timer, and what it has done; in a dry run, what it would do."""
+
+    def __init__(self, host: Host, *, is_dry_run: bool) -> None:
+        self._host, self._is_dry_run = host, is_dry_run
+        self.created: list[NewSnapshot] = []
+        self.removed: list[DiskSnapshot] = []
+        self.problems: list[str] = []
+        self._rest, self._is_put_off = timer_rest.TimerRest(host, timer_rest.SNAPSHOT), False
+        """Something may be due that this run has left to the next one."""
+
+    def run(self) -> None:
+        """Do what is due. Raises UserError, CommandError."""
+        # First, and also without a cluster: DRBD goes on filling the pool.
+        self._make_room()
+        try:
+            description = cluster_records.read_description(self._host)
+        except CommandError as error:
+            if pacemaker_errors.is_no_answer(error):
+                return
+            raise
+        settings = description.snapshots if description is not None else None
+        due_at = math.inf
+        if settings is not None:
+            every_s = parse_duration(settings.every)
+            due_at = (self._rest.began_at // every_s + 1) * every_s
+            self._serve_guests(every_s, settings.keep, with_images=settings.images)
+        self._remove_expired(settings.keep if settings is not None else None)
+        if self._rest.is_possible and not (self._is_dry_run or self._is_put_off or self.problems):
+            self._rest.last_until(due_at)
+
+    def _make_room(self) -> None:
+        """Remove snapshots from this node's pools that are nearly full, and send an alert for each.
+
+        LVM does not tell how much room a removal frees: a dry run names only the first snapshot of each pool.
+        """
+        host, sentences, named_pools = self._host, [], set()
+        by_id = _find_volumes(host)
+        for snapshot in disk_snapshots.order_for_removal(stored.snapshot for stored in by_id.values()):
+            volumes = by_id[snapshot.id].volumes.values() if snapshot.id in by_id else ()
+            pool = next((volume.pool for volume in volumes if volume.pool.used_percent > KEEP_LIMIT_PERCENT), None)
+            if pool is None or pool.name in named_pools:
+                continue
+            # One that is being read cannot be removed.
+            with contextlib.suppress(CommandError):
+                if not self._remove_volumes(by_id[snapshot.id]):
+                    named_pools.add(pool.name)
+                    continue
+                reason = f"thin pool {pool.name} is {pool.used_percent:.0f} % full (extend it with lvextend)"
+                sentences.append((snapshot.guest, f"snapshot {snapshot.id} removed on {own_name(host)}: {reason}"))
+            by_id = _find_volumes(host)
+        for guest, sentence in sentences:
+            alert.tell(host, "snapshot-removed", guest, f"{guest}: {sentence}")
+
+    def _serve_guests(self, every_s: int, keep: int, *, with_images: bool) -> None:
+        """Make the due snapshots of the guests on this node, and remove the expired ones from their images."""
+        host, cluster = self._host, cluster_source.gather_live_snapshot(self._host)
+        if live_cluster.are_guests_moved(cluster):
+            self._is_put_off = True
+            return
+        here, document = own_name(host), cib.query_document(host)
+        on_volumes = [stored.snapshot for stored in _find_volumes(host).values()]
+        served = [guest.name for guest in cluster.guests if backup_plan.choose_node(cluster, guest)[0] == here]
+        others = (guest for guest in cluster.guests if self._rest.is_possible and guest.name not in served)
+        self._is_put_off = any(live_cluster.may_run_here(host, document, guest) for guest in others)
+        for guest in served:
+            with self._noting_problems():
+                images = GuestImages(host, document, guest)
+                if images.disks and not with_images:
+                    continue
+                in_images = images.find_snapshots()
+                present = [stored.snapshot for stored in in_images.values()]
+                # Of a guest with both kinds, only a snapshot with both parts counts.
+                whole = [stored.snapshot for stored in in_images.values() if stored.expected <= stored.names.keys()]
+                if disk_snapshots.is_due([*on_volumes, *whole], guest, every_s, now=host.wall_clock()):
+                    with self._noting_problems():
+                        present.append(self._create(cluster, guest))
+                expired = disk_snapshots.choose_expired(present, keep, now=host.wall_clock())
+                for snapshot in (snapshot for snapshot in expired if snapshot.id in in_images):
+                    with self._removing(snapshot, guest) as operation:
+                        images.refuse_busy(operation, cluster)
+                        if operation.proceed():
+                            images.remove(in_images[snapshot.id])
+                            SnapshotRecords(host, cluster, document, guest).remove(snapshot.id)
+                    self.removed.append(snapshot)
+
+    def _removing(self, snapshot: DiskSnapshot, *claimed: str) -> AbstractContextManager[Operation]:
+        return operate(
+            self._host, "snapshot remove", *claimed, kind=READ, details=snapshot.id, remedy="the timer tries again",
+            is_dry_run=self._is_dry_run, is_background=True,
+        )  # fmt: skip
+
+    def _remove_volumes(self, stored: StoredSnapshot) -> bool:
+        """Tell whether a snapshot was removed. No claim keeps a pool full: LVM refuses a volume that is being read."""
+        with self._removing(stored.snapshot) as operation:
+            operation.name_guests(stored.snapshot.guest)
+            if is_removed := operation.proceed():
+                snapshot_volumes.remove_snapshots(self._host, [stored])
+                with contextlib.suppress(OSError):
+                    removed_snapshots.remove_record(self._host, stored.snapshot.id)
+        self.removed.append(stored.snapshot)
+        return is_removed
+
+    @contextlib.contextmanager
+    def _noting_problems(self) -> Iterator[None]:
+        """Note an error, and go on. A guest that can have no snapshot, or none just now, is no problem."""
+        try:
+            yield
+        except NotThinError:
+            pass
+        except HeldError:
+            self._is_put_off = True
+        except (CommandError, UserError) as error:
+            self.problems.append(str(error))
+
+    def _create(self, cluster: ClusterSnapshot, guest: str) -> DiskSnapshot:
+        new, problems = new_snapshot.snapshot_guest(self._host, cluster, guest, TIMER, is_dry_run=self._is_dry_run)
+        self.created.append(new)
+        self.problems += problems
+        return new.snapshot.replace(is_complete=True)
+
+    def _remove_expired(self, keep: int | None) -> None:
+        by_id = _find_volumes(self._host)
+        present = [stored.snapshot for stored in by_id.values() if stored.snapshot not in self.removed]
+        self._is_put_off |= not all(snapshot.is_complete for snapshot in present)
+        planned = [new.snapshot.replace(is_complete=True) for new in self.created if self._is_dry_run and new.nodes]
+        expired = disk_snapshots.choose_expired([*present, *planned], keep, now=self._host.wall_clock())
+        for snapshot in (snapshot for snapshot in expired if snapshot.id in by_id):
+            with self._noting_problems():
+                self._remove_volumes(by_id[snapshot.id])
+
+
+def _find_volumes(host: Host) -> dict[str, StoredSnapshot]:
+    """Return this node's snapshots on thin volumes. LVM, which reads all devices, is asked only where DRBD is."""
+    with contextlib.suppress(CommandMissing):
+        if host.exists(drbd.LOADED):
+            return snapshot_volumes.find_snapshots(host)
+    return {}

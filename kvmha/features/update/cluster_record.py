@@ -1,0 +1,23 @@
+"""The record of the last update, kept in the cluster's configuration: every node has it, whichever runs the update."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from kvmha.cluster.state import update_record
+from kvmha.tools.pacemaker import cib
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.host import Host
+    from kvmha.policy.update_run import UpdateRun
+
+
+def read(host: Host) -> UpdateRun | None:
+    """Return the last update; None if there was none. Raises UserError if it cannot be read, CommandError."""
+    return update_record.read(cib.parse(cib.query(host)))
+
+
+def write(host: Host, run: UpdateRun) -> None:
+    """Have the cluster keep the state of an update. Raises CommandError."""
+    cib.apply_edit(host, partial(update_record.write, run=run))

@@ -1,1 +1,0 @@
-"""A guest's disks and firmware as a command reaches them: frozen, stopped, overwritten, or on thin volumes."""

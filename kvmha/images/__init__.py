@@ -1,1 +1,0 @@
-"""ISO images and cloud images: the cluster lists them, and each node keeps a copy."""

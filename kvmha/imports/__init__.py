@@ -1,1 +1,0 @@
-"""Guests from Proxmox and VMware: their files are read and checked, and their disks copied into a pool."""

@@ -1,1 +1,0 @@
-"""Reports of incidents: fencings, failed resources, and migrations that were given up."""

@@ -1,1 +1,0 @@
-"""The state of the cluster as values, for the terminal, the page and Prometheus."""

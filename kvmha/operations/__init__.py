@@ -1,1 +1,0 @@
-"""The frame of a command on a guest."""

@@ -1,1 +1,0 @@
-"""How long guests were away."""

@@ -1,1 +1,0 @@
-"""Pools: where the disks of guests are made, grown, copied and deleted."""

@@ -1,1 +1,0 @@
-"""The whole cluster off and on again: an orderly shutdown, and a cold start."""

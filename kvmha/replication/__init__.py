@@ -1,1 +1,0 @@
-"""Replicas of DRBD: their state, their comparison, and their repair."""

@@ -1,1 +1,0 @@
-"""Backups as a restic repository has them: which count, how they are stored and read, and the cluster's records."""

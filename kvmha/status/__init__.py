@@ -1,1 +1,0 @@
-"""What runs where, and whether the cluster is protected: as values, and as a page."""

@@ -1,1 +1,0 @@
-"""What if: events on a cluster, what Pacemaker makes of them, and what that means in reality."""

@@ -1,3 +1,0 @@
-"""A fixed CIB, and libvirts in memory."""
-
-from tests.unit.guests.conftest import guest_cluster, libvirts  # noqa: F401

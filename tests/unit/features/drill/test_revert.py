@@ -1,0 +1,26 @@
+"""Reverting a drill that moves guests removes what its killed command has left in the configuration."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvmha.cluster.downtime.drill_records import DrillOrder
+from kvmha.features.drill import revert
+from kvmha.nodes.access import NodeAccess
+from kvmha.tools.pacemaker.cib import move_constraint
+from tests.unit.tools.pacemaker.test_orphaned_moves import ScriptedNode, with_move
+
+
+@pytest.mark.parametrize(
+    ("order", "left"),
+    [
+        (DrillOrder(drill="migrate", node="n1", guest="web1"), ()),
+        (DrillOrder(drill="migrate-all", node="demo", guests=("web1", "web2")), ()),
+        (DrillOrder(drill="drain", node="n1", guests=("web1",)), ()),
+        (DrillOrder(drill="migrate", node="n1", guest="web2"), ("web1",)),
+    ],
+)
+def test_only_the_constraints_of_the_drill_s_guests_are_removed(monkeypatch, order, left):
+    host = ScriptedNode(with_move("web1"), monkeypatch)
+    revert.revert_fault(NodeAccess(host, "n1"), order)
+    assert move_constraint.constrained_resources(host.edited()) == left

@@ -1,0 +1,73 @@
+"""What a disk's mark shows, and which pieces have their turn."""
+
+from __future__ import annotations
+
+import os
+import random
+from types import SimpleNamespace
+
+import pytest
+
+from kvmha.features.site import disk_writes
+from kvmha.host import Host
+from kvmha.policy import disk_marks
+from kvmha.policy.backup_plan import DAY_S
+from kvmha.policy.disk_marks import CYCLE_S, DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
+from kvmha.policy.disk_pieces import count_pieces
+from kvmha.storage.layers import plain_disk
+from kvmha.tools.domain.disks import Disk, Image
+
+DEVICE = Disk(image=Image(kind="block", path="/dev/null", image_format="raw"))
+
+
+@pytest.mark.parametrize(
+    ("change", "verdict"),
+    [
+        (lambda path: path.read_bytes(), SAME),
+        (lambda path: path.write_bytes(b"y"), WRITTEN),
+        (lambda path: (path.write_bytes(b"y"), os.utime(path, (1, 1))), DOUBT),
+        (lambda path: path.unlink(), DOUBT),
+    ],
+    ids=["read", "written", "written with its old time", "removed"],
+)
+def test_a_file(tmp_path, change, verdict):
+    host, path = Host(), tmp_path / "disk"
+    path.write_bytes(b"x")
+    os.utime(path, (1, 1))
+    disk = plain_disk(host, str(path))
+    disk = disk.replace(image=disk.image.replace(image_format="raw"))
+    before = disk_writes.read_mark(host, disk)
+    # The kernel's clock for files ticks each few milliseconds.
+    host.sleep(0.02)
+    change(path)
+    assert judge_mark(before, disk_writes.read_mark(host, disk)) == verdict
+
+
+@pytest.mark.parametrize("is_drbd", [False, True])
+def test_a_device_shows_writes_and_never_proves_that_there_were_none(mocker, is_drbd):
+    replicas = {"/dev/null": SimpleNamespace(resource="r0")} if is_drbd else {}
+    mocker.patch.object(disk_writes.held_disks, "find_replicas", return_value=replicas)
+
+    def mark(*, boot="a", sequence="7", reads=1, writes=8):
+        own = 0 if is_drbd else writes
+        files = {"boot_id": boot, "diskseq": sequence, "stat": f"{reads} 0 {reads} 0 1 0 {own} 0 0 0 0 0 0 0 0 0 0"}
+        volume = SimpleNamespace(resource="r0", counters={"written": writes, "read": reads})
+        mocker.patch.object(disk_writes.statistics, "query", return_value=([volume], []))
+        host = SimpleNamespace(device_number=lambda _path: (8, 0), read=lambda path: files[os.path.basename(path)])
+        return disk_writes.read_mark(host, DEVICE)
+
+    later = (mark(reads=9), mark(writes=16), mark(boot="b"), mark(sequence="8"))
+    assert [judge_mark(mark(), each) for each in later] == [UNSEEN, WRITTEN, DOUBT, DOUBT]
+
+
+@pytest.mark.parametrize("size", [16 << 20, 4 << 30])
+def test_the_age_is_true_of_every_piece_whatever_days_are_left_out(size):
+    chance, now = random.Random(size), 1.8e9
+    compared_at, seen = now, dict.fromkeys(range(count_pieces(size)), now)
+    for _ in range(120):
+        last_at, now = now, now + DAY_S * chance.choice((1, 1, 1, 1, 1.01, 1.5, 9, 40))
+        pieces = disk_marks.choose_pieces(size, last_at, now)
+        assert 0 < len(pieces) <= len(seen) * (now - last_at) / CYCLE_S + 5
+        seen.update(dict.fromkeys(pieces, now))
+        compared_at = disk_marks.advance_compared(compared_at, last_at, now)
+        assert now - CYCLE_S <= compared_at <= min(seen.values())
