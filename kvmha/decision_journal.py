@@ -122,12 +122,14 @@ def _prune(host: Host, *, is_large: bool) -> None:
         host.remove(f"{FOLDER}/{name}")
     if not is_large:
         return
-    entry_count, bytes_left = 0, MAX_LARGE_BYTES
+    entry_count = 0
+    bytes_left = MAX_LARGE_BYTES
     for name in reversed(names[-MAX_ENTRIES:]):
         size = host.size(f"{FOLDER}/{name}")
         if size <= LARGE:
             continue
-        entry_count, bytes_left = entry_count + 1, bytes_left - size
+        entry_count = entry_count + 1
+        bytes_left = bytes_left - size
         if entry_count > MAX_LARGE_ENTRIES or bytes_left < 0:
             host.remove(f"{FOLDER}/{name}")
 

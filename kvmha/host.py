@@ -34,7 +34,10 @@ HOSTNAME = "/proc/sys/kernel/hostname"
 
 
 # The module signal loads enum, so the numbers stand here; signal(7) has them, the same on every Linux we support.
-SIGKILL, SIGPIPE, SIGTERM, SIGCONT = 9, 13, 15, 18
+SIGKILL = 9
+SIGPIPE = 13
+SIGTERM = 15
+SIGCONT = 18
 SIGSTOP = 19
 
 
@@ -550,7 +553,8 @@ class Host:
 
     def is_same_file(self, path: str, other: str) -> bool:
         """Tell whether two paths lead to one file, or to one device. Raises OSError."""
-        one, two = posix.stat(path), posix.stat(other)
+        one = posix.stat(path)
+        two = posix.stat(other)
         return (one.st_dev, one.st_ino) == (two.st_dev, two.st_ino) or 0 != one.st_rdev == two.st_rdev
 
     def inode(self, path: str) -> tuple[int, int]:
@@ -687,7 +691,8 @@ class Host:
             return None
         # The name stands in parentheses and may itself hold any of them. PF_KTHREAD is 0x200000 (linux/sched.h).
         fields = text[text.rfind(")") + 1 :].split()
-        flags, pending = int(fields[6]), int(fields[28])
+        flags = int(fields[6])
+        pending = int(fields[28])
         return Process(
             state=fields[0],
             threads=int(fields[17]),

@@ -115,7 +115,8 @@ def install(host: Host, root: Path, ocf: Path, *, is_dry_run: bool, report: Call
 
 def _copy_hook(host: Host, root: Path, *, is_dry_run: bool, report: Callable[[str], None]) -> tuple[str, ...]:
     """Put the hook in place, and have a running libvirt find it; return its path if it is new or changed."""
-    path, in_checkout = root / HOOK, LIBRARY.parent / "packaging/libvirt-hook/kvmha"
+    path = root / HOOK
+    in_checkout = LIBRARY.parent / "packaging/libvirt-hook/kvmha"
     text = (in_checkout if in_checkout.exists() else shipped_files("libvirt-hook")[0]).read_text()
     is_current = path.exists() and path.read_text() == text and os.access(path, os.X_OK)
     if not is_current and is_dry_run:

@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec, SourceFileLoader
 else:
     # The same classes; to import importlib would cost more than this module saves.
-    ModuleSpec, SourceFileLoader = type(__spec__), type(__spec__.loader)
+    ModuleSpec = type(__spec__)
+    SourceFileLoader = type(__spec__.loader)
 
 
 class ModuleFinder:
@@ -30,7 +31,8 @@ class ModuleFinder:
         for file, folders in ((f"{stem}/__init__.py", [stem]), (f"{stem}.py", None)):
             if posix.access(file, posix.F_OK):
                 spec = ModuleSpec(name, SourceFileLoader(name, file), origin=file)
-                spec.has_location, spec.submodule_search_locations = True, folders
+                spec.has_location = True
+                spec.submodule_search_locations = folders
                 return spec
         return None
 

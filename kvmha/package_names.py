@@ -10,7 +10,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-APT, DNF, ZYPPER = "apt", "dnf", "zypper"
+APT = "apt"
+DNF = "dnf"
+ZYPPER = "zypper"
 
 PROGRAMS = {"apt-get": APT, "zypper": ZYPPER, "dnf": DNF}
 """The first one that a host has is its own: Debian has packages of the others, and SLES of dnf."""

@@ -22,8 +22,13 @@ if TYPE_CHECKING:
     Decoder = Callable[[object], object]
 
 SIMPLE_TYPES: dict[str, tuple[type, ...]] = {
-    "str": (str,), "bool": (bool,), "int": (int, float), "float": (int, float), "Any": (object,), "object": (object,),
-}  # fmt: skip
+    "str": (str,),
+    "bool": (bool,),
+    "int": (int, float),
+    "float": (int, float),
+    "Any": (object,),
+    "object": (object,),
+}
 """JSON has one kind of number."""
 
 
@@ -49,7 +54,8 @@ def from_plain(record_class: type[R], values: object) -> R:
 @functools.cache
 def _decoders(record_class: type[Record]) -> list[tuple[str, str, Decoder]]:
     """Return each field with its key and decoder. Annotations are parsed: Python 3.9 cannot evaluate ``str | None``."""
-    keys, decoders = dict(record_class._json_keys), {}
+    keys = dict(record_class._json_keys)
+    decoders = {}
     for base in reversed(record_class.__mro__):
         for field, text in vars(base).get("__annotations__", {}).items():
             if field in record_class._fields:

@@ -7,8 +7,9 @@ import ctypes
 import os
 import posix
 
-PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434
-"""Their numbers, which are the same on every architecture that KVM hosts have."""
+# Their numbers, which are the same on every architecture that KVM hosts have.
+PIDFD_SEND_SIGNAL = 424
+PIDFD_OPEN = 434
 
 MFD_CLOEXEC = 1
 

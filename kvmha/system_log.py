@@ -45,8 +45,9 @@ PREFIX = "KVMHA_"
 
 JOURNAL_SOCKET = "/run/systemd/journal/socket"
 
-WARNING, INFO = 4, 6
-"""Priorities, as in syslog(3)."""
+# Priorities, as in syslog(3).
+WARNING = 4
+INFO = 6
 
 DAEMON = 3
 """The facility, as in syslog(3)."""

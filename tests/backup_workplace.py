@@ -52,7 +52,9 @@ class Workplace:
     """A disk in a file, and a repository that it is backed up to."""
 
     def __init__(self, folder, size=16 * MIB):
-        self.host, self.folder, self.size = Host(), folder, size
+        self.host = Host()
+        self.folder = folder
+        self.size = size
         self.disk = folder / "disk"
         with self.disk.open("wb") as file:
             file.truncate(size)

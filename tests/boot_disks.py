@@ -7,10 +7,14 @@ import subprocess
 import uuid
 import zlib
 
-SECTOR, MIB, START = 512, 1 << 20, 2048
+SECTOR = 512
+MIB = 1 << 20
+START = 2048
 
-ESP, BIOS_BOOT = "c12a7328-f81f-11d2-ba4b-00a0c93ec93b", "21686148-6449-6e6f-744e-656564454649"
-LINUX, FREEBSD_BOOT = "0fc63daf-8483-4772-8e79-3d69d8477de4", "83bd6b9d-7f41-11dc-be0b-001560b84f0f"
+ESP = "c12a7328-f81f-11d2-ba4b-00a0c93ec93b"
+BIOS_BOOT = "21686148-6449-6e6f-744e-656564454649"
+LINUX = "0fc63daf-8483-4772-8e79-3d69d8477de4"
+FREEBSD_BOOT = "83bd6b9d-7f41-11dc-be0b-001560b84f0f"
 
 FALLBACK = "EFI/BOOT/BOOTX64.EFI"
 
@@ -43,13 +47,15 @@ def mbr(code=b"", *partitions):
 
 def gpt(code, *kinds, size=8 * MIB, sectors=START):
     """Return the first sectors of a disk with partitions of these types, from START on."""
-    last, table = size // SECTOR - 1, b""
+    last = size // SECTOR - 1
+    table = b""
     for number, kind in enumerate(kinds):
         first = START + number * sectors
         table += struct.pack("<16s16sQQ80x", uuid.UUID(kind).bytes_le, uuid.uuid4().bytes, first, first + sectors - 1)
     table = table.ljust(128 * 128, b"\0")
     fields = (1, last, 34, last - 33, uuid.uuid4().bytes, 2, 128, 128, zlib.crc32(table))
-    begin, rest = struct.pack("<8sII", b"EFI PART", 0x10000, 92), struct.pack("<4xQQQQ16sQIII", *fields)
+    begin = struct.pack("<8sII", b"EFI PART", 0x10000, 92)
+    rest = struct.pack("<4xQQQQ16sQIII", *fields)
     header = begin + struct.pack("<I", zlib.crc32(begin + bytes(4) + rest)) + rest
     return mbr(code, (0, 0xEE, 1, last)) + header.ljust(SECTOR, b"\0") + table
 

@@ -17,8 +17,9 @@ FLAGS = (
     "--disable-component-update", "--disable-sync", "--disable-extensions", "--hide-scrollbars",
 )  # fmt: skip
 
-PHONE, DESK = 390, 1280
-"""Widths of a telephone's page and of a desk's, in the units of CSS."""
+# Widths of a telephone's page and of a desk's, in the units of CSS.
+PHONE = 390
+DESK = 1280
 
 MEASURE = """<script>
 const right = Math.max(0, ...[...document.querySelectorAll("svg text, svg rect, svg circle")].map(

@@ -7,7 +7,11 @@ import random
 
 from kvmha.record import Record
 
-ONLINE, STANDBY, OFFLINE, LOST, MAINTENANCE = "online", "standby", "offline", "lost", "maintenance"
+ONLINE = "online"
+STANDBY = "standby"
+OFFLINE = "offline"
+LOST = "lost"
+MAINTENANCE = "maintenance"
 
 STATES = {
     ONLINE: 'in_ccm="true" crmd="online" join="member" expected="member"',

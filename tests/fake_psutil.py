@@ -35,7 +35,8 @@ class FakePsutil:
         return sorted(self._host.pids())
 
     def Process(self, pid: int) -> SimpleNamespace:
-        host, process = self._host, self._host.process(pid)
+        host = self._host
+        process = self._host.process(pid)
         if process is None:
             raise self.NoSuchProcess(pid)
         return SimpleNamespace(
@@ -56,5 +57,6 @@ class FakePsutil:
         return CpuTimes(*(int(ticks) / 100 for ticks in self._host.read("/proc/stat").split()[1:11]))
 
     def net_if_stats(self) -> dict[str, SimpleNamespace]:
-        host, folder = self._host, "/sys/class/net"
+        host = self._host
+        folder = "/sys/class/net"
         return {name: SimpleNamespace(mtu=int(host.read(f"{folder}/{name}/mtu"))) for name in host.list_names(folder)}

@@ -46,8 +46,12 @@ from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 
 T = TypeVar("T")
 
-HANGS, REFUSES, UNREACHABLE, LOST = "hangs", "refuses", "unreachable", "lost"
-DEAF, SILENT = "deaf", "silent"
+HANGS = "hangs"
+REFUSES = "refuses"
+UNREACHABLE = "unreachable"
+LOST = "lost"
+DEAF = "deaf"
+SILENT = "silent"
 
 
 class _FileHangs(Exception):
@@ -379,7 +383,8 @@ class FakeGuest:
         self.has_run = False
         self.identity = GuestIdentity(name=name, uuid=uuid)
         self.pid = pid
-        self.state, self.reason = "running", ""
+        self.state = "running"
+        self.reason = ""
         self.is_active = True
         self.is_persistent = False
         self.is_moving = False
@@ -486,7 +491,9 @@ class FakeLibvirt:
     def define_guest(self, name: str = "web1", uuid: str = "") -> FakeGuest:
         """Have a persistent domain that does not run."""
         guest = FakeGuest(name, uuid or "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01", 0)
-        guest.is_active, guest.is_persistent, guest.state = False, True, "shutoff"
+        guest.is_active = False
+        guest.is_persistent = True
+        guest.state = "shutoff"
         self.guests.append(guest)
         return guest
 
@@ -495,7 +502,8 @@ class FakeLibvirt:
         if operation is None and guest_state.is_paused_by_operation(GuestState(state=state, reason=reason)):
             operation = reason
         job = f"  <job type='none' async='{operation}' phase='perform3' flags='0x3'/>\n" if operation else ""
-        guest.state, guest.reason = state, reason
+        guest.state = state
+        guest.reason = reason
         guest.has_run |= state == "running"
         text = f"<!--\nWARNING\n-->\n\n<domstatus state='{state}' reason='{reason}' pid='{guest.pid}'>\n"
         mark = f'<{GUEST_MARK} xmlns:kvmha-guest="{MARK_URI}" name="{guest.mark}" uuid="{guest.identity.uuid}"/>'
@@ -512,7 +520,9 @@ class FakeLibvirt:
             self._noticed(guest)
 
     def _noticed(self, guest: FakeGuest) -> None:
-        guest.is_active, guest.is_moving, guest.state = False, False, "shutoff"
+        guest.is_active = False
+        guest.is_moving = False
+        guest.state = "shutoff"
         self.host.files.pop(f"{STATUS_FOLDER}/{guest.identity.name}.xml", None)
         if guest in self.guests and not guest.is_persistent:
             self.guests.remove(guest)
@@ -551,7 +561,9 @@ class FakeLibvirt:
             raise LibvirtError(f"says: operation failed: domain '{wanted.name}' already exists")
         guest = self.run_guest(wanted.name, wanted.uuid, pid=4000 + len(self.calls))
         for old in kept:
-            guest.is_persistent, guest.starts_with_host, guest.xml = True, old.starts_with_host, old.xml
+            guest.is_persistent = True
+            guest.starts_with_host = old.starts_with_host
+            guest.xml = old.xml
             self.guests.remove(old)
         if is_paused:
             self.put_state(guest, "paused", "user")
@@ -737,7 +749,8 @@ class FakeLibvirt:
             raise LibvirtError("says: Requested operation is not valid: no job is active on the domain")
         if self.abort_works:
             is_held = found.is_moving or found.job == found.reason
-            found.is_moving, found.job = False, ""
+            found.is_moving = False
+            found.job = ""
             # A guest that never stood still keeps the reason that it had for running.
             if found.state == "paused" and is_held:
                 self.put_state(found, "running", "migration canceled")

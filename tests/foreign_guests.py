@@ -7,7 +7,8 @@ import io
 import subprocess
 import tarfile
 
-UUID, MAC = "6f1b1c0e-52d4-4c0a-9a57-3d1e0c7b8a21", "bc:24:11:5a:10:01"
+UUID = "6f1b1c0e-52d4-4c0a-9a57-3d1e0c7b8a21"
+MAC = "bc:24:11:5a:10:01"
 
 CONF = f"""\
 agent: 1

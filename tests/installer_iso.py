@@ -5,7 +5,9 @@ from __future__ import annotations
 WRITE = "31c0 8ec0 bb00{address:02x} b80103 b9{sector:02x}00 ba8000 cd13"
 """The BIOS writes the 512 bytes at that address to a sector of the first disk."""
 
-RESTART, POWER_OFF, STAND_STILL = "b0fe e664", "ba0406 b80020 ef", "f4 ebfd"
+RESTART = "b0fe e664"
+POWER_OFF = "ba0406 b80020 ef"
+STAND_STILL = "f4 ebfd"
 
 SYSTEM = bytes.fromhex(WRITE.format(address=0x7C, sector=2) + STAND_STILL).ljust(510, b"\0") + b"\x55\xaa"
 """When it boots, it writes itself to the second sector too."""

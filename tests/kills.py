@@ -18,13 +18,15 @@ def after_steps(monkeypatch, watched, work, act):
     ``watched`` has an owner, the name of its function, and what names the step of a call; without a name it is none.
     After the kill none of these functions does anything, so the command cannot clean up.
     """
-    is_dead, is_acting = [], []
+    is_dead = []
+    is_acting = []
 
     def watch(call, name_step):
         def watching(*arguments, **more):
             if is_dead:
                 raise Killed
-            answer, step = call(*arguments, **more), name_step(arguments)
+            answer = call(*arguments, **more)
+            step = name_step(arguments)
             if step and not is_acting:
                 is_acting.append(step)
                 try:

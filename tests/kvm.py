@@ -117,7 +117,8 @@ class Counter:
     """The firmware, and the file into which one guest counts, on whichever host. It keeps a processor busy."""
 
     def __init__(self, folder, name="counter"):
-        self.rom, self.log = Path(folder, "counter.rom"), Path(folder, f"{name}.log")
+        self.rom = Path(folder, "counter.rom")
+        self.log = Path(folder, f"{name}.log")
         self.rom.write_bytes(FIRMWARE)
         self.log.write_text("")
 
@@ -137,7 +138,8 @@ class Counter:
 
     def wait(self):
         """Wait until the guest has counted on; fail if it has ever begun again or left a number out."""
-        before, until = len(self.counts()), time.monotonic() + PATIENCE_S
+        before = len(self.counts())
+        until = time.monotonic() + PATIENCE_S
         while len(counts := self.counts()) < before + 2:
             assert time.monotonic() < until, "the guest does not count"
             time.sleep(0.05)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import tempfile
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from lxml import etree
 from lxml.builder import E
@@ -15,7 +16,6 @@ from lxml.builder import E
 from kvmha.host import Host
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

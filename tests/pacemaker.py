@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kvmha.host import Completed, Host
 from kvmha.lab import image
 from kvmha.tools.pacemaker import crm_simulate
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
@@ -46,7 +46,8 @@ class ImageHost(Host):
 def scheduler(suite: str, drafts: Path, progress: Callable[..., None] = lambda *_said: None) -> Scheduler:
     """Return the scheduler of a suite of Debian, from its lab image, which is built where there is none yet."""
     built = image.ensure_image(HOST, suite, progress)
-    root, library = built.root, f"{built.root}/usr/lib"
+    root = built.root
+    library = f"{built.root}/usr/lib"
     argv = (
         f"{root}/lib64/ld-linux-x86-64.so.2",
         "--library-path", f"{library}/x86_64-linux-gnu:{library}",

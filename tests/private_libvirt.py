@@ -17,7 +17,9 @@ from kvmha.policy.guest import GuestIdentity
 
 PROGRAMS = ("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "unshare")
 
-CLONE_FS, CLONE_NEWNS, CLONE_NEWNET = 0x200, 0x20000, 0x40000000
+CLONE_FS = 0x200
+CLONE_NEWNS = 0x20000
+CLONE_NEWNET = 0x40000000
 
 START = """\
 set -e
@@ -63,7 +65,8 @@ class PrivateLibvirt:
 
     def __init__(self, folder, prepare="", has_own_qemu=False):
         """``prepare`` is a script that runs first, in its name spaces and its folder; it may set ``listens``."""
-        self.folder, self._probed = str(folder), {} if has_own_qemu else PROBED
+        self.folder = str(folder)
+        self._probed = {} if has_own_qemu else PROBED
         for path, text in {**FILES, **self._probed}.items():
             Host().write(f"{folder}/{path}", text)
         argv = ["unshare", "--net", "--mount", "--propagation", "private", "sh", "-c", START, "sh", self.folder]
@@ -108,7 +111,8 @@ class PrivateLibvirt:
 
     def guest(self, name, **disks):
         """Make a guest with these disks: a format for each target, of 64 MiB."""
-        known, elements = GuestIdentity(name=name, uuid=str(uuids.uuid4())), []
+        known = GuestIdentity(name=name, uuid=str(uuids.uuid4()))
+        elements = []
         for target, kind in disks.items():
             path = f"{self.folder}/{name}-{target}.{kind}"
             subprocess.run(["qemu-img", "create", "-q", "-f", kind, path, "64M"], check=True)
@@ -143,7 +147,8 @@ def in_network_of(pid):
 
 def _enter(namespace):
     # Only who shares its folders with no other thread may go to another mount name space (setns(2)).
-    libc, folder = ctypes.CDLL(None, use_errno=True), os.getcwd()
+    libc = ctypes.CDLL(None, use_errno=True)
+    folder = os.getcwd()
     for failed in (libc.unshare(CLONE_FS), libc.setns(namespace, CLONE_NEWNS)):
         assert not failed, os.strerror(ctypes.get_errno())
     os.chdir(folder)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import sys
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.alert import configuration_version, fence_race
 from kvmha.alert.unfenced import UnfencedAlerts
 from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import crm_mon, lost_nodes
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn
 
@@ -22,8 +22,9 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 30.0
 
-FIRST_POLL_S, LAST_POLL_S = 0.5, 5.0
-"""A fencing takes seconds; one that waits for a person may take days."""
+# A fencing takes seconds; one that waits for a person may take days.
+FIRST_POLL_S = 0.5
+LAST_POLL_S = 5.0
 
 
 def run(host: Host) -> None:

@@ -80,9 +80,11 @@ def decide_sending(
 ) -> tuple[bool, int, dict[str, Any]]:
     """Return whether an alert is sent, how many like it were held back before, and the new state."""
     # A time in the future comes from a wrong clock, and would hold all alerts back until then.
-    last = {name: list(entry) for name, entry in state.get("last", {}).items() if now >= entry[0] and (
-        entry[1] or now - entry[0] < max(HOUR_S, channels.repeat_s)
-    )}  # fmt: skip
+    last = {
+        name: list(entry)
+        for name, entry in state.get("last", {}).items()
+        if now >= entry[0] and (entry[1] or now - entry[0] < max(HOUR_S, channels.repeat_s))
+    }
     sent = [told_at for told_at in state.get("sent", []) if 0 <= now - told_at < HOUR_S]
     told_at, held_back = last.get(key, [float("-inf"), 0])
     is_told = now - told_at >= channels.repeat_s and (urgent or len(sent) < channels.most)
@@ -109,7 +111,8 @@ def check_rate(
     """
 
     def edit(state: dict[str, Any]) -> Decision:
-        events, this = state.get("seen", []), f"{event} {_key(alert)}"
+        events = state.get("seen", [])
+        this = f"{event} {_key(alert)}"
         if event and this in events:
             return False, 0, state
         is_told, held_back, new_state = decide_sending(
@@ -253,9 +256,11 @@ def _send_webhook(host: Host, alert: Alert, url: str, held_back: int, timeout: f
     import urllib.request
 
     request = urllib.request.Request(
-        url, data=render_payload(host, alert, held_back).encode(),
-        headers={"Content-Type": "application/json", "User-Agent": "kvmha"}, method="POST",
-    )  # fmt: skip
+        url,
+        data=render_payload(host, alert, held_back).encode(),
+        headers={"Content-Type": "application/json", "User-Agent": "kvmha"},
+        method="POST",
+    )
 
     class Unmoved(urllib.request.HTTPRedirectHandler):
         """A redirected POST would go on as a GET, without the alert."""

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 import contextlib
 import re
+from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus

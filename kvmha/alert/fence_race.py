@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.alert import silent_devices
@@ -24,7 +25,6 @@ from kvmha.tools.linux import processes
 from kvmha.tools.network import network_path, rtnetlink
 from kvmha.tools.pacemaker import crm_mon
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 

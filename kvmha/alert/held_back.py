@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.alert import Alert, channels
 from kvmha.host import CommandError
 from kvmha.tools import alert_conf
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
@@ -106,6 +107,7 @@ def make_summary(counts_by_alert: dict[str, int]) -> Alert:
     lines += [f"and {len(keys) - LINES_SHOWN} more; journalctl -t kvmha has all"] if len(keys) > LINES_SHOWN else []
     total = sum(counts_by_alert.values())
     return Alert(
-        kind="held-back", subject=f"{total} alert{'s' if total > 1 else ''}",
+        kind="held-back",
+        subject=f"{total} alert{'s' if total > 1 else ''}",
         sentence="\n".join([f"alerts held back: {total}", *lines]),
-    )  # fmt: skip
+    )

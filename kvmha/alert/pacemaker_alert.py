@@ -48,7 +48,9 @@ def parse_event(environ: Mapping[str, str]) -> Alert | None:
     def value(name: str) -> str:
         return environ.get(f"CRM_alert_{name}", "")
 
-    kind, node, description = value("kind"), value("node"), value("desc")
+    kind = value("kind")
+    node = value("node")
+    description = value("desc")
     if kind == "node":
         is_lost = description == "lost"
         sentence = f"node {node} is lost" if is_lost else f"node {node} is a member of the cluster again"
@@ -61,19 +63,24 @@ def parse_event(environ: Mapping[str, str]) -> Alert | None:
         facts = {"rc": value("rc")}
         prefix = "failed: " if has_failed else ""
         return Alert(
-            kind="fencing-failed" if has_failed else "fenced", subject=node, facts=facts,
+            kind="fencing-failed" if has_failed else "fenced",
+            subject=node,
+            facts=facts,
             sentence=f"fencing of {node}: {prefix}{description or value('rc')}",
-        )  # fmt: skip
+        )
     if value("task") == "monitor" and value("interval") in ("", "0", "0s") and value("rc") in RUNNING_RCS:
         # A probe, as after pcs resource refresh: the resource runs unexpectedly, and nothing has failed.
         return None
     if kind == "resource" and value("rc") not in ("", value("target_rc"), str(PENDING_RC)):
-        resource, task = value("rsc"), value("task")
+        resource = value("rsc")
+        task = value("task")
         facts = {"node": node, "operation": task, "rc": value("rc"), "interval": value("interval")}
         return Alert(
-            kind="operation-failed", subject=resource, facts=facts,
+            kind="operation-failed",
+            subject=resource,
+            facts=facts,
             sentence=f"{task} of {resource} failed on {node} with {value('rc')}: {description}".rstrip(": "),
-        )  # fmt: skip
+        )
     return None
 
 

@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.alert import Alert, transient_standby
@@ -31,7 +32,6 @@ from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import NoReturn
@@ -39,12 +39,14 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Cib
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
 
-NODE_VARIABLE, RC_VARIABLE = "CRM_alert_node", "CRM_alert_rc"
-"""Pacemaker's variables for a fencing (*Pacemaker Explained*, Alerts). CRM_alert_task has no action there, but
-"st_notify_fence" (seen with 2.1.5): only the history tells whether it was a reboot."""
+# Pacemaker's variables for a fencing (*Pacemaker Explained*, Alerts). CRM_alert_task has no action there, but
+# "st_notify_fence" (seen with 2.1.5): only the history tells whether it was a reboot.
+NODE_VARIABLE = "CRM_alert_node"
+RC_VARIABLE = "CRM_alert_rc"
 
-ATTEMPTS, INTERVAL_S = 2, 20.0
-"""How often the coordinator tries, and the seconds between two looks; handlers/power-on has waited before the first."""
+# How often the coordinator tries, and the seconds between two looks; handlers/power-on has waited before the first.
+ATTEMPTS = 2
+INTERVAL_S = 20.0
 
 WAIT_S = 120.0
 """Seconds for which the agent waits for a coordinator to act: the loss of one is known after token and consensus."""
@@ -155,7 +157,9 @@ def _ensure_power_on(host: Host, node: str) -> tuple[str, bool]:
 
     Return why it may still be off, and whether a coordinator has dealt with it.
     """
-    error, attempts, failures = "", 0, 0
+    error = ""
+    attempts = 0
+    failures = 0
     for _ in host.poll(WAIT_S, INTERVAL_S):
         try:
             status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)

@@ -8,11 +8,11 @@ from __future__ import annotations
 import functools
 import site
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandTimeout
 from kvmha.tools.network import service_probe
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 

@@ -5,9 +5,10 @@ Every node keeps its own notes, by kvmha cluster watch, as any of them may be th
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.corosync import corosync_quorumtool
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Element
@@ -28,9 +29,10 @@ def update_notes(host: Host, root: Element) -> None:
     from kvmha.tools.pacemaker.cib import is_true, node_status
 
     set_aside = {
-        node for node, values in node_status.transient_attributes(root).items()
+        node
+        for node, values in node_status.transient_attributes(root).items()
         if is_true(values.get("standby", "")) or is_true(values.get("maintenance", ""))
-    }  # fmt: skip
+    }
     noted = set(host.list_names(FOLDER))
     for node in sorted(set_aside - noted):
         host.write(f"{FOLDER}/{node}", "")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.alert import silent_devices
 from kvmha.errors import UserError
@@ -9,7 +11,6 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus

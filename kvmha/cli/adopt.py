@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError, operate
 from kvmha.cli.output import ChangeReport, start_report
@@ -13,7 +14,6 @@ from kvmha.features.adopt import adopt_plan, adopt_steps, live_plan
 from kvmha.policy.claims import CONTROL
 from kvmha.remedy import advise, join
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
     from kvmha.features.adopt.adopt_steps import Proof
@@ -32,7 +32,8 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         return 0
     if not args.json:
         _print_plan(plan)
-    names, details = [swap.resource for swap in plan.swaps], "--back" * args.back
+    names = [swap.resource for swap in plan.swaps]
+    details = "--back" if args.back else ""
     with operate(host, "adopt", *names, kind=CONTROL, details=details, is_dry_run=args.dry_run) as operation:
         if args.dry_run or plan.refusals:
             report.finish(direction=plan.direction, resources=[_swap_as_json(swap) for swap in plan.swaps])

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.alert import held_back
 from kvmha.cli import output
 from kvmha.cli.arguments import add_change_options
 from kvmha.tools import alert_conf
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any

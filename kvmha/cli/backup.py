@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import repository
 from kvmha.cli import output
@@ -16,7 +17,6 @@ from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -34,8 +34,13 @@ LIST_TIMEOUT_S = 120.0
 def print_status(args: argparse.Namespace, host: Host) -> int:
     """Print the state of each guest's backups, and of the repositories."""
     status = read_status(host)
-    known, stored, states, places, now = status.known, status.stored, status.guests, status.repositories, status.at
-    problem, failure = status.repository_error, known.upkeep.failure
+    known = status.known
+    stored = status.stored
+    states = status.guests
+    places = status.repositories
+    now = status.at
+    problem = status.repository_error
+    failure = known.upkeep.failure
     if args.json:
         values = {"repository": known.settings.repository, "repository_error": problem, "upkeep_error": failure}
         more = {"repositories": plain(places), "dated_ahead": plain(stored.ahead), "foreign": plain(stored.foreign)}
@@ -56,9 +61,9 @@ def print_status(args: argparse.Namespace, host: Host) -> int:
 
 
 def _format_repository(place: RepositoryState) -> str:
-    parts = [format_done("verified", place.verified_age_s) + ", overdue" * place.is_verify_overdue]
+    parts = [format_done("verified", place.verified_age_s) + (", overdue" if place.is_verify_overdue else "")]
     if place.name == backup_upkeep.OFFSITE:
-        parts.insert(0, format_done("copied", place.copied_age_s) + ", overdue" * place.is_copy_overdue)
+        parts.insert(0, format_done("copied", place.copied_age_s) + (", overdue" if place.is_copy_overdue else ""))
     if place.damage:
         parts.append(f"damaged: {place.damage} (see backup.md, Repair a repository)")
     return f"{place.address}: {', '.join(parts)}"
@@ -123,10 +128,12 @@ def print_backups(args: argparse.Namespace, host: Host) -> int:
 def _table_row(backup: Backup, last: Backup, now: float) -> tuple[str, ...]:
     is_ahead = not backup_records.is_past(backup.at, now)
     notes = {
-        "by hand": backup.is_by_hand, "protected": backup.is_protected, "kept aside": backup.is_aside,
+        "by hand": backup.is_by_hand,
+        "protected": backup.is_protected,
+        "kept aside": backup.is_aside,
         "dated in the future": is_ahead,
         f"another guest, UUID {backup.uuid}": not is_same_guest(backup.uuid, last.uuid),
-    }  # fmt: skip
+    }
     state = "frozen" if backup.is_frozen else "as after a power cut"
     return (
         format_made_at(backup),

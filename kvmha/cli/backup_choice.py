@@ -7,6 +7,7 @@ import datetime
 import json
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records, repository, stored_disks
 from kvmha.actions.backup_store.catalog import Catalog
@@ -20,7 +21,6 @@ from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable

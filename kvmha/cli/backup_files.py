@@ -6,6 +6,7 @@ import getpass
 import json
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.cli.backup_choice import choose, format_backup
@@ -16,7 +17,6 @@ from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import cluster_records
 from kvmha.cli.backup_choice import confirm_loss, format_made_at, print_json_list, read_settings
 from kvmha.cli.output import print_progress, start_report
@@ -10,7 +12,6 @@ from kvmha.errors import UserError
 from kvmha.features.backup import maintenance
 from kvmha.features.backup.manual_removal import remove_backups
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Sequence
@@ -25,7 +26,8 @@ REPAIR = "see backup.md, Repair a repository"
 
 def verify(args: argparse.Namespace, host: Host) -> int:
     """Read all data of the repositories, and print what is damaged."""
-    report, results = start_report(args), []
+    report = start_report(args)
+    results = []
 
     def print_result(address: str, damage: str) -> None:
         results.append({"address": address, "damage": damage})
@@ -59,7 +61,8 @@ def remove(args: argparse.Namespace, host: Host) -> int:
     def confirm(count: int, total: int) -> None:
         confirm_loss(args, f"This removes {count} of the {total} backups of {args.guest}.")
 
-    settings, has_cluster = read_settings(args, host), not args.repository and not host.exists(site_yaml.PATH)
+    settings = read_settings(args, host)
+    has_cluster = not args.repository and not host.exists(site_yaml.PATH)
     old = remove_backups(
         host, settings, args.guest, args.ids, confirm, has_cluster=has_cluster, is_dry_run=args.dry_run
     )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
@@ -9,7 +11,6 @@ from kvmha.features.backup.proof import prove_guest
 from kvmha.record import plain
 from kvmha.tools.network import service_probe
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

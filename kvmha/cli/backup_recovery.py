@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.cli import output
@@ -25,7 +26,6 @@ from kvmha.features.restore.cluster_restore import ALL, LEFT_OUT, ClusterRestore
 from kvmha.features.restore.stored_cluster import StoredCluster
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -83,7 +83,8 @@ def _open(args: argparse.Namespace, host: Host, at: str | None = None) -> Stored
 
 def restore_one(args: argparse.Namespace, host: Host, restic: Restic, backup: Backup) -> int:
     """Add the guest of a backup to the cluster, as itself or as a second guest."""
-    name, report = args.guest if args.new is None else args.new, start_report(args)
+    name = args.guest if args.new is None else args.new
+    report = start_report(args)
     order = guest_restore.parse_order(
         name, args.fields, new_name=args.new or "", is_stopped=args.stopped, allows_plain=args.unencrypted
     )
@@ -115,7 +116,8 @@ def restore_all(args: argparse.Namespace, host: Host) -> int:
     order = guest_restore.parse_order(ALL, args.fields, is_stopped=args.stopped, allows_plain=args.unencrypted)
     plan = ClusterRestore(_open(args, host, args.at), order, make_options(args, host, "backup restore", report))
     for stored in plan.missing:
-        backup, origin = stored.backup, f", by {stored.cluster}" if stored.cluster not in ("", plan.cluster) else ""
+        backup = stored.backup
+        origin = f", by {stored.cluster}" if stored.cluster not in ("", plan.cluster) else ""
         state = ", was stopped" if backup.guest in plan.stopped else ""
         report.step(f"{backup.guest}: {format_backup(backup, host.wall_clock())}{origin}{state}")
     if plan.missing:
@@ -139,6 +141,6 @@ def _print_outcome(outcome: GuestOutcome, report: ChangeReport) -> None:
     elif outcome.result == LEFT_OUT:
         report.step(f"{outcome.guest}: left out: {outcome.reason}")
     elif outcome.result == "unchanged":
-        report.step(f"{outcome.guest}: is there already" + f", {state}" * (not report.is_dry_run))
+        report.step(f"{outcome.guest}: is there already" + (f", {state}" if not report.is_dry_run else ""))
     else:
         report.step(f"{outcome.guest}: {'would be restored' if report.is_dry_run else f'restored, {state}'}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import stored_disks
 from kvmha.cli.backup_choice import choose, confirm_loss, format_backup
@@ -14,7 +15,6 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.secret_names import hide_logins
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -67,7 +67,8 @@ def _check_arguments(args: argparse.Namespace) -> None:
 def _write_folder(
     args: argparse.Namespace, host: Host, restic: Restic, backup: Backup, report: ChangeReport
 ) -> dict[str, object]:
-    targets, folder = stored_disks.choose_targets(backup, args.disks), args.folder.rstrip("/") or "/"
+    targets = stored_disks.choose_targets(backup, args.disks)
+    folder = args.folder.rstrip("/") or "/"
     sizes = ", ".join(f"{target} {format_bytes(backup.disks[target])}" for target in targets)
     verb = "would restore" if args.dry_run else "restoring"
     report.step(f"{args.guest}: {verb} {sizes} from {format_backup(backup, host.wall_clock())}")
@@ -87,7 +88,8 @@ def _overwrite(
     args: argparse.Namespace, host: Host, restic: Restic, backup: Backup, report: ChangeReport
 ) -> dict[str, object]:
     """Overwrite the guest's own disks, once a person has confirmed it."""
-    guest, verb = args.guest, "would overwrite" if args.dry_run else "overwrites"
+    guest = args.guest
+    verb = "would overwrite" if args.dry_run else "overwrites"
 
     def confirm(plan: RestoredDisks) -> None:
         for line in (*plan.objections, f"{guest}: {format_backup(backup, host.wall_clock())}"):
@@ -99,12 +101,9 @@ def _overwrite(
     command = _format_command(args, backup)
     order = InPlaceOrder(disks=tuple(args.disks), verify=args.verify, override=args.override, command=command)
     restored = restore_in_place(host, restic, backup, order, confirm, print_progress, is_dry_run=args.dry_run)
-    for note in (
-        ()
-        if args.dry_run
-        else (*restored.notes, with_remedy("restored", advise(f"kvmha guest start {guest}", "starts it")))
-    ):
-        report.step(f"{guest}: {note}")
+    if not args.dry_run:
+        for note in (*restored.notes, with_remedy("restored", advise(f"kvmha guest start {guest}", "starts it"))):
+            report.step(f"{guest}: {note}")
     paths = {disk.target: disk.path for disk in restored.disks}
     return {"folder": None, "disks": paths, "objections": restored.objections, "notes": restored.notes}
 
@@ -114,4 +113,4 @@ def _format_command(args: argparse.Namespace, backup: Backup) -> str:
     words = ["--id", backup.id, *(word for target in args.disks for word in ("--disk", target))]
     for name in ("repository", "password_file", "environment_file"):
         words += [f"--{name.replace('_', '-')}", hide_logins(getattr(args, name))] if getattr(args, name) else []
-    return shlex.join(["kvmha", "backup", "restore", args.guest, *words, *["--override"] * args.override])
+    return shlex.join(["kvmha", "backup", "restore", args.guest, *words, *(["--override"] if args.override else [])])

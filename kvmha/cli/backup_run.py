@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.sandbox.copy_lines import format_proof
@@ -15,7 +16,6 @@ from kvmha.interruption import Interruptible
 from kvmha.remedy import advise
 from kvmha.tools.systemd import background
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -72,7 +72,8 @@ def _work_for_site(args: argparse.Namespace, host: Host) -> int:
         raise UserError(
             "expected one GUEST, and no other option", "run " + advise("kvmha site switch", place="at the standby site")
         )
-    printer, (guest,) = _Printer(start_report(args), is_due=False), args.guests
+    printer = _Printer(start_report(args), is_due=False)
+    (guest,) = args.guests
     with Interruptible():
         if args.give_back:
             last_backup.give_back_here(host, guest)
@@ -98,7 +99,8 @@ class _Printer:
     """Prints each outcome as it comes, and keeps what the JSON and the exit code need."""
 
     def __init__(self, report: ChangeReport, *, is_due: bool) -> None:
-        self.report, self._is_due = report, is_due
+        self.report = report
+        self._is_due = is_due
         self.outcomes: list[BackupOutcome] = []
         self.has_failed = False
 

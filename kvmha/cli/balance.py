@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import argparse
+from typing import TYPE_CHECKING
 
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import start_report
 from kvmha.features.migration.balance import Balance
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.cli.output import print_progress
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -17,6 +18,10 @@ if TYPE_CHECKING:
 def make_options(args: argparse.Namespace, host: Host, command: str, report: ChangeReport) -> ChangeOptions:
     """Return who runs a command, with --override and --dry-run."""
     return ChangeOptions(
-        command=command, author=find_author(host), report=report.step, warn=print_progress,
-        is_overridden=args.override, is_dry_run=args.dry_run,
-    )  # fmt: skip
+        command=command,
+        author=find_author(host),
+        report=report.step,
+        warn=print_progress,
+        is_overridden=args.override,
+        is_dry_run=args.dry_run,
+    )

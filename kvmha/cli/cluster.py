@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cli.output import start_report
 from kvmha.cluster.description import cluster_yaml, description_text, output_folder, render, stored_description
 from kvmha.cluster.facts import facts_from_files, first_description
@@ -14,7 +16,6 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -50,10 +51,12 @@ def render_files(args: argparse.Namespace, host: Host) -> int:
     wanted = cluster_yaml.read_complete(host, args.description)
     files = render.render(wanted, args.flavour)
     output_folder.write(host, args.out, files, render.file_mode, is_dry_run=args.dry_run)
-    first, out = wanted.nodes[0].name, args.out.rstrip("/")
+    first = wanted.nodes[0].name
+    out = args.out.rstrip("/")
     script = render.FLAVOURS[args.flavour][0]
-    for name in () if args.json else sorted(files):
-        print(f"{'would write' if args.dry_run else 'wrote'} {out}/{name}")
+    if not args.json:
+        for name in sorted(files):
+            print(f"{'would write' if args.dry_run else 'wrote'} {out}/{name}")
     if args.json or args.dry_run:
         report = start_report(args)
         report.finish(cluster=wanted.cluster, run_on=first, run=script, folder=args.out, files=sorted(files))

@@ -6,6 +6,7 @@ import functools
 import json
 import shlex
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.output import ChangeReport, start_report
@@ -20,7 +21,6 @@ from kvmha.tools.pacemaker.cib import definition_changes
 from kvmha.tools.pacemaker.cib import difference as differences
 from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, FENCE_DEVICE
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib.difference import Difference, FieldChange
 
-DIFFERENT, FAILED = 1, 1
+DIFFERENT = 1
+FAILED = 1
 
 
 def print_differences(args: argparse.Namespace, host: Host) -> int:
@@ -47,10 +48,14 @@ def print_differences(args: argparse.Namespace, host: Host) -> int:
 def chosen_options(args: argparse.Namespace, report: ChangeReport) -> ApplyOptions:
     """Return what the options permit."""
     return ApplyOptions(
-        progress=report.step, warn=functools.partial(print, file=sys.stderr), overwrite=tuple(args.overwrite),
-        allows_restart=args.allow_restart, is_overridden=args.override, overrides_check=args.override_check,
+        progress=report.step,
+        warn=functools.partial(print, file=sys.stderr),
+        overwrite=tuple(args.overwrite),
+        allows_restart=args.allow_restart,
+        is_overridden=args.override,
+        overrides_check=args.override_check,
         is_dry_run=args.dry_run,
-    )  # fmt: skip
+    )
 
 
 def apply_description(args: argparse.Namespace, host: Host) -> int:
@@ -123,8 +128,9 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
         )
     for difference in plan.to_do():
         print(format_headline(difference))
-        for change in difference.fields if difference.act == differences.CHANGE else ():
-            print(f"    {_format_change(change)}")
+        if difference.act == differences.CHANGE:
+            for change in difference.fields:
+                print(f"    {_format_change(change)}")
     guests, by_hand = _without_added_guests(plan.comparison.by_hand())
     if guests:
         print(f"guests that are not in the description, kept: {', '.join(guests)}")
@@ -148,8 +154,9 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
     # Not for apply itself, which runs other commands.
     if lines and args.dry_run:
         print("as commands:")
-    for line in lines if args.dry_run else ():
-        print(f"    {line}")
+    if args.dry_run:
+        for line in lines:
+            print(f"    {line}")
     if not plan.to_do() and not plan.comparison.by_hand() and not files.differing:
         print("no differences")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cli.findings import announce_queries, print_report, print_rules
 from kvmha.cluster import check
@@ -11,7 +12,6 @@ from kvmha.cluster.state import own_facts
 from kvmha.cluster.state.check_facts import CheckSources, gather_cluster_facts
 from kvmha.errors import UserError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -60,6 +60,10 @@ def _chosen_sources(args: argparse.Namespace) -> CheckSources:
     if not (args.live or has_files or args.description):
         raise UserError("nothing to check (give a cluster.yaml, --live, or --corosync-conf and --cib)")
     return CheckSources(
-        is_live=args.live, via=args.via, corosync_conf=args.corosync_conf, cib=args.cib, description=args.description,
+        is_live=args.live,
+        via=args.via,
+        corosync_conf=args.corosync_conf,
+        cib=args.cib,
+        description=args.description,
         facts_files=tuple(args.facts),
-    )  # fmt: skip
+    )

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cli.output import start_report
 from kvmha.features.apply.describe_cluster import describe_cluster, write_description
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -19,7 +19,8 @@ NEEDS_CORRECTIONS = 1
 
 def describe(args: argparse.Namespace, host: Host) -> int:
     """Write or print the description, and say what applying it would do. Raises UserError."""
-    report, path = start_report(args), args.description
+    report = start_report(args)
+    path = args.description
     described = describe_cluster(host)
     lines = []
     if path:
@@ -42,7 +43,10 @@ def describe(args: argparse.Namespace, host: Host) -> int:
         print(line, file=sys.stdout if path and not args.json else sys.stderr)
     if path or args.json:
         report.finish(
-            file=path, text=described.shown_text, not_described=described.not_described,
-            additions=described.additions, errors=described.errors,
-        )  # fmt: skip
+            file=path,
+            text=described.shown_text,
+            not_described=described.not_described,
+            additions=described.additions,
+            errors=described.errors,
+        )
     return NEEDS_CORRECTIONS if described.errors else 0

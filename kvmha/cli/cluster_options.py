@@ -12,24 +12,28 @@ if TYPE_CHECKING:
 def add_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that choose the cluster."""
     parser.add_argument(
-        "--cib", metavar="FILE",
+        "--cib",
+        metavar="FILE",
         help="a saved cluster instead of the running one: the output of cibadmin --query, or a cluster "
         "report, packed or not",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--corosync-conf", metavar="FILE",
+        "--corosync-conf",
+        metavar="FILE",
         help="the cluster's corosync.conf, for votes and times (default: this node's; with --cib that of the report)",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--description", metavar="cluster.yaml",
+        "--description",
+        metavar="cluster.yaml",
         help="the cluster's description, for sizes and limits of guests (default: /etc/kvmha/cluster.yaml if it "
         "exists, but not with --cib; else the one that was applied last)",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--definitions", metavar="FOLDER",
+        "--definitions",
+        metavar="FOLDER",
         help="a folder with the guests' definitions, by their file names, for what they need of a node (default: those "
         "of this node; none with --cib)",
-    )  # fmt: skip
+    )
 
 
 def chosen_files(args: argparse.Namespace) -> ClusterFiles:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import os
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cli import cluster_apply
@@ -14,7 +15,6 @@ from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.host_preparation import CertificateOptions
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable

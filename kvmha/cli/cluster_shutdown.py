@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.cli.messages import confirm
@@ -13,7 +14,6 @@ from kvmha.features.power.node_shutdown import NodeShutdown
 from kvmha.policy.formats import format_duration
 from kvmha.policy.shutdown import NOTICE_S, format_waves
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator
@@ -32,7 +32,7 @@ def shut_down(args: argparse.Namespace, host: Host) -> int:
     if args.at_node:
         NodeShutdown(host, shutdown.parse_request(args.at_node), report.step).run()
         return 0
-    with record_task(host, "cluster shutdown", details="--ups" * args.ups, is_dry_run=args.dry_run):
+    with record_task(host, "cluster shutdown", details="--ups" if args.ups else "", is_dry_run=args.dry_run):
         plan = shutdown.plan_shutdown(host, shutdown.ShutdownRequest(is_ups=args.ups))
         for line in _format_plan(plan):
             report.step(line)
@@ -42,9 +42,15 @@ def shut_down(args: argparse.Namespace, host: Host) -> int:
             shutdown.start_shutdown(host, plan)
             report.step(f"the shutdown has begun (journalctl --follow --unit={shutdown.UNIT} shows it)")
     report.finish(
-        cluster=plan.cluster, nodes=plan.nodes, waves=plan.waves, seconds=plan.seconds, drains=plan.request.drains,
-        ups=plan.ups, warning_s=plan.warning_s, notes=plan.notes,
-    )  # fmt: skip
+        cluster=plan.cluster,
+        nodes=plan.nodes,
+        waves=plan.waves,
+        seconds=plan.seconds,
+        drains=plan.request.drains,
+        ups=plan.ups,
+        warning_s=plan.warning_s,
+        notes=plan.notes,
+    )
     return 0
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.alert import power_on
@@ -14,7 +15,6 @@ from kvmha.features.power import boot_wait, leftovers
 from kvmha.features.power.cold_start import ColdStart
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

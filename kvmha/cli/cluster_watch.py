@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.features.reconcile import failed_migrations, run
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

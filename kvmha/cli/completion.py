@@ -89,7 +89,8 @@ def _find_place(parser: argparse.ArgumentParser, words: Iterable[str]) -> _Place
             if word not in arguments[0].choices:
                 return None
             parser = arguments[0].choices[word]
-            arguments, values = _arguments(parser), ()
+            arguments = _arguments(parser)
+            values = ()
         elif arguments and arguments[0].nargs in ("*", "+", argparse.REMAINDER):
             values += (word,)
         else:

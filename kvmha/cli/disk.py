@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.cli.change_options import make_options
@@ -14,7 +15,6 @@ from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -41,9 +41,13 @@ def _format_row(disk: overview.DiskOverview) -> tuple[str, ...]:
     if disk.kept_until is not None:
         state += f", kept until {time.strftime('%Y-%m-%d %H:%M', time.localtime(disk.kept_until))}"
     return (
-        disk.guest, disk.target or "-", "-" if disk.size is None else format_bytes(disk.size), disk.pool or "-",
-        disk.name or disk.source, f"{state} ({disk.command})" if disk.command else state,
-    )  # fmt: skip
+        disk.guest,
+        disk.target or "-",
+        "-" if disk.size is None else format_bytes(disk.size),
+        disk.pool or "-",
+        disk.name or disk.source,
+        f"{state} ({disk.command})" if disk.command else state,
+    )
 
 
 def change_disk(args: argparse.Namespace, host: Host) -> int:

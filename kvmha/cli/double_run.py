@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cli.messages import own_node
 from kvmha.errors import UserError
@@ -12,7 +13,6 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import ChangeReport
@@ -14,7 +15,6 @@ from kvmha.policy.formats import format_count
 from kvmha.record import plain
 from kvmha.remedy import join
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.migration.context import MigrationContext
     from kvmha.features.migration.drain import DrainResult, PlannedDrain
@@ -29,7 +29,8 @@ def handler(args: argparse.Namespace, host: Host) -> int:
 
 
 def _drain(args: argparse.Namespace, context: MigrationContext) -> int:
-    host, node = context.host, context.check_node(args.node)
+    host = context.host
+    node = context.check_node(args.node)
     planned = plan_drain(
         context,
         node,

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.output import start_report
 from kvmha.cluster.description import output_folder
 from kvmha.features.guests import export
 from kvmha.tools.kubevirt import manifests
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

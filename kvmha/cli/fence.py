@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.alert import power_on
 from kvmha.cli import output
@@ -18,7 +19,6 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy import fencing_proof, level_proofs
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
@@ -158,7 +158,8 @@ COLUMNS = ("target", "device", "from", "state", "median", "90 %", "worst", "trie
 
 def _table_rows(judged: Sequence[PathProof], *, now: float) -> Iterator[tuple[str, ...]]:
     for judgement in judged:
-        path, trial = judgement.path, judgement.trial
+        path = judgement.path
+        trial = judgement.trial
         if trial is None:
             yield path.target, path.device, path.node, "untried", "-", "-", "-", "never", "never"
             continue

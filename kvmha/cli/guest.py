@@ -7,6 +7,7 @@ import functools
 import json
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import claims, unfinished
@@ -18,7 +19,6 @@ from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
 from kvmha.tools.domain import boot_order, differences, next_start
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -45,12 +45,12 @@ def list_guests(args: argparse.Namespace, host: Host) -> int:
             _format_state(guest),
             _format_number(guest.memory_mib, " MiB"),
             _format_number(guest.vcpus),
-            *[_format_percent(loads.get(guest.name))] * args.load,
+            *([_format_percent(loads.get(guest.name))] if args.load else []),
             guest.definition,
         )
         for guest in guests
     ]
-    print_table(("guest", "state", "memory", "vcpu", *["load"] * args.load, "definition"), rows)
+    print_table(("guest", "state", "memory", "vcpu", *(["load"] if args.load else []), "definition"), rows)
     _print_waiting(guests)
     return 0
 
@@ -116,8 +116,9 @@ def print_log(args: argparse.Namespace, host: Host) -> int:
     for number, kept in enumerate(revisions):
         at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(kept.changed_at))
         print(f"revision {kept.revision}: {at} by {kept.changed_by} on {kept.changed_on}")
-        for line in _changed_lines(revisions[number + 1].xml, kept.xml) if number + 1 < len(revisions) else ():
-            print(f"    {line}")
+        if number + 1 < len(revisions):
+            for line in _changed_lines(revisions[number + 1].xml, kept.xml):
+                print(f"    {line}")
     return 0
 
 

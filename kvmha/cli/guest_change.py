@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data import running_guest
 from kvmha.cli.change_options import make_options
@@ -11,14 +13,14 @@ from kvmha.features.adopt import adopt_steps
 from kvmha.features.guests import add, power, remove, run_states, take, undo, update_definition
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
     from kvmha.actions.guest_config.addition import Addition
     from kvmha.host import Host
 
-FAILED, REFUSED = 1, 2
+FAILED = 1
+REFUSED = 2
 
 ENDINGS = {
     running_guest.SHUTDOWN: "shut down",
@@ -47,7 +49,8 @@ def _add(args: argparse.Namespace, host: Host, options: ChangeOptions, report: C
 
 
 def _print_outcome(outcome: add.AddOutcome, report: ChangeReport) -> int:
-    move, addition = outcome.move, outcome.addition
+    move = outcome.move
+    addition = outcome.addition
     result = plain(addition) if addition is not None else {}
     if move is not None:
         proof = adopt_steps.as_json(move.proof) if move.proof is not None else {}
@@ -140,8 +143,9 @@ def _print_update(update: update_definition.Update, report: ChangeReport) -> int
     changed = "would be changed" if report.is_dry_run else f"changed, revision {update.guest.revision}"
     _print_text(report, f"{name}: {changed if update.is_changed else 'unchanged'}")
     # After a dry run they would be about the definition that is to be replaced.
-    for waiting in () if report.is_dry_run else update.guest.waiting:
-        _print_text(report, f"{name}: {waiting} (kvmha guest restart {name})")
+    if not report.is_dry_run:
+        for waiting in update.guest.waiting:
+            _print_text(report, f"{name}: {waiting} (kvmha guest restart {name})")
     report.finish(**plain(update.guest), result="changed" if update.is_changed else "unchanged", error=update.error)
     return _print_error(name, update.error)
 
@@ -160,15 +164,17 @@ def _undo(args: argparse.Namespace, host: Host, options: ChangeOptions, report: 
 
 
 def _remove(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
-    name, is_dry_run = args.guest, args.dry_run
+    name = args.guest
+    is_dry_run = args.dry_run
     tense = "would be" if is_dry_run else "is"
     if remove.forget_unfinished(host, name, options):
         removal = remove.Removal(name=name, definition="", constraints=())
         report.step(f"{name}: never finished its first boot, and {tense} forgotten; its disk stays")
     else:
         removal = remove.remove_guest(host, name, options)
-        for constraint in () if report.is_json else removal.constraints:
-            print_progress(f"constraint {'would be ' if is_dry_run else ''}removed: {constraint}")
+        if not report.is_json:
+            for constraint in removal.constraints:
+                print_progress(f"constraint {'would be ' if is_dry_run else ''}removed: {constraint}")
         where = f"; its definition {tense} in {removal.definition}" if removal.definition else ""
         _print_text(report, f"{name}: {'would be stopped and ' if is_dry_run else ''}removed{where}; its disks stay")
         if removal.pool_disks:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import functools
 import os
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.guests import console, console_holder
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

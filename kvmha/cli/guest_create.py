@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cli.change_options import make_options
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.features.guests import clone, create
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -24,23 +25,33 @@ def run_verb(args: argparse.Namespace, host: Host) -> int:
     options = make_options(args, host, f"guest {args.verb}", report)
     if args.verb == "clone":
         order = clone.CloneOrder(
-            origin=args.origin, name=args.guest, arguments=tuple(args.fields), is_stopped=args.stopped,
-            keeps_identity=args.keep_identity, timeout_s=args.timeout * 60.0,
-        )  # fmt: skip
+            origin=args.origin,
+            name=args.guest,
+            arguments=tuple(args.fields),
+            is_stopped=args.stopped,
+            keeps_identity=args.keep_identity,
+            timeout_s=args.timeout * 60.0,
+        )
         made = clone.clone_guest(host, order, options)
         return _print_addition(made.addition, report, origin=args.origin, not_renewed=made.not_renewed)
     check_confirmation(args.guest, args.guest if args.confirm is None else args.confirm)
     addition, is_installing = create.create_guest(
-        host, args.guest, args.fields, options, is_overwritten=args.overwrite, is_stopped=args.stopped,
-        timeout_s=args.timeout * 60.0, waits=not args.no_wait,
-    )  # fmt: skip
+        host,
+        args.guest,
+        args.fields,
+        options,
+        is_overwritten=args.overwrite,
+        is_stopped=args.stopped,
+        timeout_s=args.timeout * 60.0,
+        waits=not args.no_wait,
+    )
     return _print_addition(addition, report, installing=is_installing)
 
 
 def _print_addition(addition: Addition, report: ChangeReport, **more: object) -> int:
     if not addition.error and not report.is_json:
         state = f"running on {addition.node}" if addition.node else "stopped"
-        words = ["unchanged"] * (addition.result == "unchanged") + [state] * (not report.is_dry_run)
+        words = (["unchanged"] if addition.result == "unchanged" else []) + ([state] if not report.is_dry_run else [])
         print(f"{addition.guest}: {', '.join(words) or 'would be added'}")
     report.finish(**plain(addition), **more)
     if addition.error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.guest_config import guest_ports
@@ -13,7 +14,6 @@ from kvmha.errors import UserError
 from kvmha.features.guests import cdrom, details, nic, overview
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -29,9 +29,14 @@ def change_medium(args: argparse.Namespace, host: Host) -> int:
         raise UserError(f"{args.guest}: --boot-once cannot be used with --eject (name the image to boot from)")
     report = start_report(args)
     change = cdrom.change_medium(
-        host, args.guest, args.image or "", make_options(args, host, "guest cdrom", report), drive=args.drive or "",
-        boots_once=args.boot_once, is_forced=args.force,
-    )  # fmt: skip
+        host,
+        args.guest,
+        args.image or "",
+        make_options(args, host, "guest cdrom", report),
+        drive=args.drive or "",
+        boots_once=args.boot_once,
+        is_forced=args.force,
+    )
     report.finish(**plain(change))
     return 0
 

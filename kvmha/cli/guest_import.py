@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, start_report
 from kvmha.features.imports.guest_import import ImportOrder, import_guest
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -22,18 +23,26 @@ def run(args: argparse.Namespace, host: Host) -> int:
     report = start_report(args)
     options = make_options(args, host, "guest import", report)
     order = ImportOrder(
-        source=args.source, arguments=tuple(args.fields), is_as_is=args.as_is, is_tried=args.is_tried,
+        source=args.source,
+        arguments=tuple(args.fields),
+        is_as_is=args.as_is,
+        is_tried=args.is_tried,
         timeout_s=args.timeout * 60.0,
-    )  # fmt: skip
+    )
     outcome = import_guest(host, order, options)
     name = outcome.addition.guest
     if outcome.addition.result == "added" and not args.json:
         remedy = advise(f"kvmha guest start {name}", condition="keep the old guest off for good, then run")
         print(f"{name}: would be added, stopped" if args.dry_run else with_remedy(f"{name}: added, stopped", remedy))
     report.finish(
-        **plain(outcome.addition), firmware=outcome.firmware, boot=outcome.boot, interfaces=outcome.interfaces,
-        left_out=outcome.left_out, changed=outcome.changed, trial=outcome.trial,
-    )  # fmt: skip
+        **plain(outcome.addition),
+        firmware=outcome.firmware,
+        boot=outcome.boot,
+        interfaces=outcome.interfaces,
+        left_out=outcome.left_out,
+        changed=outcome.changed,
+        trial=outcome.trial,
+    )
     if outcome.has_failed_trial:
         print_progress(
             with_remedy(

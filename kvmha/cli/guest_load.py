@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.features.guests import load
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -30,9 +30,12 @@ def run(args: argparse.Namespace, host: Host) -> int:
 
 def _format_load(sample: GuestLoad) -> str:
     amounts = {
-        "of the node's memory": sample.resident_bytes, "read": sample.read_bytes_s, "written": sample.written_bytes_s,
-        "received": sample.received_bytes_s, "sent": sample.sent_bytes_s,
-    }  # fmt: skip
+        "of the node's memory": sample.resident_bytes,
+        "read": sample.read_bytes_s,
+        "written": sample.written_bytes_s,
+        "received": sample.received_bytes_s,
+        "sent": sample.sent_bytes_s,
+    }
     parts = [] if sample.cpu_percent is None else [f"{sample.cpu_percent:.0f} % of its processors"]
     for what, amount in amounts.items():
         if amount is not None:

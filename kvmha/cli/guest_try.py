@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import repository, stored_disks
 from kvmha.actions.backup_store.catalog import Catalog
 from kvmha.actions.command_frame.frame import operate
@@ -12,7 +14,6 @@ from kvmha.features.restore.trial import Trial, plan_trial
 from kvmha.policy import units
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -28,14 +29,17 @@ def run(args: argparse.Namespace, host: Host) -> int:
     except ValueError:
         raise UserError(f"--for: not a time: {args.stay or 'nothing'} (expected one such as 30m or 8h)") from None
     until = backup_choice.parse_until(args.at) if args.at is not None else ()
-    settings, report = backup_choice.read_settings(args, host), start_report(args)
+    settings = backup_choice.read_settings(args, host)
+    report = start_report(args)
     with operate(host, "guest try", remedy="the copies are deleted", is_dry_run=args.dry_run) as operation:
         operation.name_guests(*args.guests)
-        restic, names = repository.open_repository(host, settings), dict.fromkeys(args.guests)
+        restic = repository.open_repository(host, settings)
+        names = dict.fromkeys(args.guests)
         backups = [stored_disks.choose_backup(Catalog(host, restic, name), name, until) for name in names]
         guests = plan_trial(host, restic, backups, settings.probes)
         for guest in guests:
-            verb, backup = "would start" if args.dry_run else "starts", guest.backup
+            verb = "would start" if args.dry_run else "starts"
+            backup = guest.backup
             source = backup_choice.format_backup(backup, host.wall_clock())
             report.step(f"{backup.guest}: its copy {guest.copy.identity.name} {verb} from {source}")
         trial = Trial(host, restic, guests, report.step)
@@ -44,9 +48,13 @@ def run(args: argparse.Namespace, host: Host) -> int:
             report.step("the copies are thrown away")
         code = operation.end(FAILED if any(result.has_failed for result in trial.results.values()) else 0)
     rows = [
-        {"guest": copy.guest, "copy": copy.identity.name, "backup": copy.backup,
-         "start": plain(trial.results.get(copy.guest))}
+        {
+            "guest": copy.guest,
+            "copy": copy.identity.name,
+            "backup": copy.backup,
+            "start": plain(trial.results.get(copy.guest)),
+        }
         for copy in (guest.copy for guest in guests)
-    ]  # fmt: skip
+    ]
     report.finish(copies=rows)
     return code

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cli.findings import announce_queries, print_report, print_rules
 from kvmha.cluster.check.hosts import HOST_RULES, check_hosts
 from kvmha.cluster.state.check_facts import gather_hosts_facts
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.actions.command_frame.secret_input import read_secret
@@ -17,7 +18,6 @@ from kvmha.errors import UserError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -29,7 +29,8 @@ def add(args: argparse.Namespace, host: Host) -> int:
     source = args.source if args.url_file is None else read_secret(host, args.url_file, "--url-file", "URL").strip()
     if args.url_file is not None and not sources.URL.match(source):
         raise UserError(f"--url-file: {args.url_file} has no URL (expected one line with http:// or https://)")
-    order, report = ImageOrder(source=source, name=args.name, sha256=args.sha256, size=args.size), start_report(args)
+    order = ImageOrder(source=source, name=args.name, sha256=args.sha256, size=args.size)
+    report = start_report(args)
     change = add_image(host, order, make_options(args, host, "image add", report))
     image = change.image
     if not args.json and args.dry_run and change.result != "unchanged":
@@ -70,10 +71,12 @@ def print_images(args: argparse.Namespace, host: Host) -> int:
         print_table(("image", "kind", "size", "on", "missing on", "in a drive of"), rows)
         for node, reason in listed.unanswered.items():
             print_progress(f"{node}: its copies are not known: {reason}")
-    for path in () if args.json else listed.unlisted:
-        print_progress(
-            f"{path}: not in the cluster's list of images (delete the file, or add it again: kvmha image add {path})"
-        )
+    if not args.json:
+        for path in listed.unlisted:
+            print_progress(
+                f"{path}: not in the cluster's list of images (delete the file, or add it again: kvmha "
+                f"image add {path})"
+            )
     return 0
 
 

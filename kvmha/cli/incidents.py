@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.errors import UserError
@@ -11,7 +12,6 @@ from kvmha.features.incidents import page, store
 from kvmha.record import plain
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

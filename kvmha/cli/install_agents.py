@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kvmha.cli.arguments import add_change_options
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -25,10 +25,20 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         "timers that the packages enable too; copy libvirt's hook, and reload libvirt. In a checkout: no services and "
         "timers. Packages do not need it. Existing links stay, and files of others are not changed.",
     )
-    parser.add_argument("--root", type=Path, default=Path("/"), metavar="DIR",
-                        help="work on the system in this folder, such as an image (default: /)")  # fmt: skip
-    parser.add_argument("--ocf-root", type=Path, default=Path("/usr/lib/ocf"), metavar="DIR",
-                        help="OCF's tree in that system (default: %(default)s)")  # fmt: skip
+    parser.add_argument(
+        "--root",
+        type=Path,
+        default=Path("/"),
+        metavar="DIR",
+        help="work on the system in this folder, such as an image (default: /)",
+    )
+    parser.add_argument(
+        "--ocf-root",
+        type=Path,
+        default=Path("/usr/lib/ocf"),
+        metavar="DIR",
+        help="OCF's tree in that system (default: %(default)s)",
+    )
     parser.add_argument("--remove", action="store_true", help="stop the services and timers, and remove the links")
     add_change_options(parser)
     parser.set_defaults(handler=handler)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cli import lab_demo
 from kvmha.cli.arguments import add_change_options, run_late
@@ -12,7 +13,6 @@ from kvmha.cli.lab_progress import PhaseTimes, progress_printer
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.host import Host
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from typing import Any
@@ -48,26 +48,31 @@ def _add_up(verbs: Subparsers) -> None:
     up.add_argument(
         "--kernel",
         help="what the nodes run on: container (this machine's kernel, the default), uml (a kernel of their own by "
-             "User Mode Linux, with DRBD and a watchdog; slower), or vagrant (virtual machines by Vagrant and "
-             "libvirt; slower still without KVM)",
-    )  # fmt: skip
+        "User Mode Linux, with DRBD and a watchdog; slower), or vagrant (virtual machines by Vagrant and "
+        "libvirt; slower still without KVM)",
+    )
     up.add_argument(
         "--vagrant", dest="kernel", action="store_const", const="vagrant", help="the same as --kernel vagrant"
     )
     up.add_argument(
-        "--sbd", default="", metavar="WAY",
+        "--sbd",
+        default="",
+        metavar="WAY",
         help="how virtual machines fence themselves if a management controller does not answer: disk or diskless",
-    )  # fmt: skip
+    )
     up.add_argument(
-        "--nfs", action="store_true",
+        "--nfs",
+        action="store_true",
         help="add an NFS server outside of the cluster and a guest on it, and give the guest on DRBD UEFI and a TPM; "
-             "implies --kernel uml",
-    )  # fmt: skip
+        "implies --kernel uml",
+    )
     up.add_argument(
-        "--drbd-module", default="", metavar="FOLDER",
+        "--drbd-module",
+        default="",
+        metavar="FOLDER",
         help="use DRBD 9: the folder with drbd.ko and drbd_transport_tcp.ko, built for the nodes' kernel; a third node "
-             "is then DRBD's tie-breaker; implies --kernel uml",
-    )  # fmt: skip
+        "is then DRBD's tie-breaker; implies --kernel uml",
+    )
     up.add_argument(
         "--rack",
         default="",
@@ -134,10 +139,13 @@ def _add_lab_verbs(verbs: Subparsers) -> None:
         "--apart", type=int, default=0, metavar="SECONDS", help="give the nodes their power so far apart (default: 0)"
     )
     blackout.add_argument(
-        "--writes", metavar="GUEST", action="append", default=[],
+        "--writes",
+        metavar="GUEST",
+        action="append",
+        default=[],
         help="have this guest write records to its disk, and check them afterwards (default: all guests on nodes with "
-             "their own kernels; those in containers have no disk)",
-    )  # fmt: skip
+        "their own kernels; those in containers have no disk)",
+    )
     console = _add_verb(verbs, "console", _console, "connect to the console of a guest; Ctrl-] leaves it")
     console.add_argument("guest", metavar="GUEST")
 
@@ -189,7 +197,8 @@ def _image(args: argparse.Namespace, host: Host) -> int:
     from kvmha.lab.lab import Lab
     from kvmha.lab.plan import make_plan
 
-    started_at, lab = host.now(), Lab(host, make_plan("image", suite=args.suite))
+    started_at = host.now()
+    lab = Lab(host, make_plan("image", suite=args.suite))
     with _report(args, f"build the image of {args.suite}, if it is missing", suite=args.suite) as report:
         if not args.dry_run:
             with progress_printer() as progress:
@@ -210,9 +219,13 @@ def _site(args: argparse.Namespace, host: Host) -> int:
         if not args.dry_run:
             with progress_printer() as progress:
                 vagrant_site.make_site(
-                    host, args.folder, nodes=args.nodes, suite=args.suite, quorum_device=args.quorum_device,
+                    host,
+                    args.folder,
+                    nodes=args.nodes,
+                    suite=args.suite,
+                    quorum_device=args.quorum_device,
                     progress=progress,
-                )  # fmt: skip
+                )
             report.step(f"wrote {path} for vagrant up")
     return 0
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cli.arguments import add_change_options
 from kvmha.cli.lab_progress import progress_printer
@@ -11,7 +12,6 @@ from kvmha.cli.output import ChangeReport
 from kvmha.host import Host
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.lab.demo import DemoOutcome
     from kvmha.policy.failover_timeline import Moment

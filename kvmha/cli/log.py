@@ -7,6 +7,7 @@ import json
 import re
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.cluster.state.guest_log import select_guest_lines
@@ -17,7 +18,6 @@ from kvmha.nodes.members import read_node_names
 from kvmha.policy.units import parse_duration
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

@@ -76,9 +76,22 @@ GROUPS = {
 """The verbs in the order in which ``kvmha --help`` lists them."""
 
 WITH_SUBVERBS = (
-    "backup", "cluster", "disk", "drbd", "drill", "fence", "guest", "host", "image", "lab", "node", "pool", "site",
-    "snapshot", "update",
-)  # fmt: skip
+    "backup",
+    "cluster",
+    "disk",
+    "drbd",
+    "drill",
+    "fence",
+    "guest",
+    "host",
+    "image",
+    "lab",
+    "node",
+    "pool",
+    "site",
+    "snapshot",
+    "update",
+)
 
 COMPLETE = "--complete"
 """What bash calls kvmha with, before the words that are typed already, when Tab is pressed."""
@@ -92,7 +105,10 @@ TRY_PORTS = "--try-ports"
 DEBUG = "--debug"
 DEBUG_HELP = "print each program and call of libvirt on standard error"
 
-FAILED, BAD_INPUT, INTERRUPTED, NO_READER = 1, 2, 130, 128 + SIGPIPE
+FAILED = 1
+BAD_INPUT = 2
+INTERRUPTED = 130
+NO_READER = 128 + SIGPIPE
 
 # What the machine refuses to anybody; any other OSError is a mistake of ours and keeps its traceback.
 REFUSALS = (errno.EACCES, errno.EDQUOT, errno.EIO, errno.ENOSPC, errno.EPERM, errno.EROFS)
@@ -216,7 +232,8 @@ class Parser(argparse.ArgumentParser):
             parsed.debug = True
             rest.remove(DEBUG)
             end -= 1
-        words, arguments = rest[:end] + rest[end + 1 :], self._get_positional_actions()
+        words = rest[:end] + rest[end + 1 :]
+        arguments = self._get_positional_actions()
         if not words or not arguments or any(word.startswith("-") for word in rest[:end]):
             return parsed, rest
         last = arguments[-1]

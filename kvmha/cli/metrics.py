@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-TYPE_CHECKING = False
+from typing import TYPE_CHECKING
+
 if TYPE_CHECKING:
     import argparse
     from typing import Any
@@ -19,18 +20,24 @@ def add(subparsers: Any) -> None:
     )
     where = parser.add_mutually_exclusive_group()
     where.add_argument(
-        "--textfile", metavar="FILE",
+        "--textfile",
+        metavar="FILE",
         help="replace this file, for the textfile collector of node_exporter: its name has to end in .prom",
-    )  # fmt: skip
+    )
     where.add_argument(
-        "--serve", metavar="ADDRESS:PORT", nargs="?", const="",
+        "--serve",
+        metavar="ADDRESS:PORT",
+        nargs="?",
+        const="",
         help="serve /metrics, and a page for people at /, until interrupted (default: port 9664 of this node's address "
         "on the cluster's first link; 0.0.0.0 is every address)",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--libvirt", choices=("auto", "yes", "no"), default="auto",
+        "--libvirt",
+        choices=("auto", "yes", "no"),
+        default="auto",
         help="include libvirt's metrics (default auto: unless another libvirt exporter runs on this node)",
-    )  # fmt: skip
+    )
     parser.set_defaults(handler=run)
 
 
@@ -42,7 +49,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
     from kvmha.features.metrics.collector_runner import CollectorRunner, make_collectors
     from kvmha.features.metrics.samples import TextRenderer
 
-    runner, renderer = CollectorRunner(host, make_collectors(host, args.libvirt)), TextRenderer()
+    runner = CollectorRunner(host, make_collectors(host, args.libvirt))
+    renderer = TextRenderer()
 
     def render_metrics() -> str:
         return renderer.render(runner.gather())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.replication.storage_report import StorageCheck, check_report_path
@@ -25,7 +26,6 @@ from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.features.migration.migrate import MigrationResult, PlannedMigration
@@ -41,9 +41,14 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     if args.report is not None:
         check_report_path(args.report)
     with operate(
-        host, "migrate", args.guest, kind=MIGRATE, details=target or "", is_dry_run=args.dry_run,
+        host,
+        "migrate",
+        args.guest,
+        kind=MIGRATE,
+        details=target or "",
+        is_dry_run=args.dry_run,
         remedy=advise("kvmha status", "shows where it runs") + "; the same command continues",
-    ) as operation:  # fmt: skip
+    ) as operation:
         return operation.end(_migrate(args, host, target, operation))
 
 
@@ -93,7 +98,8 @@ def _migrate(args: argparse.Namespace, host: Host, target: str | None, operation
 
 
 def _print_plan(plan: PlannedMigration, prediction: MigrationPrediction | None, *, as_json: bool) -> None:
-    preflight, files = plan.preflight, plan.disk_copy.files if plan.disk_copy is not None else ()
+    preflight = plan.preflight
+    files = plan.disk_copy.files if plan.disk_copy is not None else ()
     if as_json:
         values = {"is_cold": plan.is_cold, "forecast": plain(prediction), "copies": plain(files)}
         print(json.dumps({**plain(preflight), **values, "dry_run": True}))
@@ -112,7 +118,8 @@ def _print_plan(plan: PlannedMigration, prediction: MigrationPrediction | None, 
 def _print_result(
     result: MigrationResult, prediction: MigrationPrediction | None, speeds: list[StorageCheck], *, as_json: bool
 ) -> None:
-    move, disk_copy = result.move, result.disk_copy
+    move = result.move
+    disk_copy = result.disk_copy
     if as_json:
         values = {**plain(move.result()), "forecast": plain(prediction), "check": plain(result.checks)}
         if disk_copy is not None:
@@ -124,6 +131,7 @@ def _print_result(
     print(format_result(move))
     for check in result.checks:
         print(f"    {check.message}")
-    for path, new_name in disk_copy.renamed.items() if disk_copy is not None else ():
-        print(f"    {path}: renamed to {new_name} on {move.source}, so only {move.target} can start the guest")
+    if disk_copy is not None:
+        for path, new_name in disk_copy.renamed.items():
+            print(f"    {path}: renamed to {new_name} on {move.source}, so only {move.target} can start the guest")
     print_checks(speeds)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.features.migration import pacemaker_move
 from kvmha.features.migration.pacemaker_move import MOVED, MOVING
 from kvmha.features.migration.supervision import Reporter
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from contextlib import AbstractContextManager
@@ -74,7 +74,8 @@ class TerminalReporter(Reporter):
 def format_result(move: PacemakerMove) -> str:
     """Return how a move ended, in one line."""
     result = move.result()
-    name, duration = result.guest, f"{result.seconds:.1f} s"
+    name = result.guest
+    duration = f"{result.seconds:.1f} s"
     if result.result == MOVED:
         if result.is_cold:
             return f"{name}: shut down on {result.source} and started on {result.target}, outage {duration} at most"
@@ -93,7 +94,8 @@ def format_result(move: PacemakerMove) -> str:
 
 def progress_cells(move: PacemakerMove, predictions: Mapping[str, MigrationPrediction | None]) -> tuple[str, ...]:
     """Return the cells of a move: way, bar, round, sent, written, throughput, expected pause, time left."""
-    progress, prediction = move.progress, predictions.get(move.guest.name)
+    progress = move.progress
+    prediction = predictions.get(move.guest.name)
     way = f"{move.source} -> {move.target}"
     if progress is None:
         left_s = prediction.seconds - move.elapsed if prediction is not None else 0.0

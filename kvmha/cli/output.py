@@ -6,10 +6,10 @@ import json
 import shutil
 import sys
 import textwrap
+from typing import TYPE_CHECKING
 
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Sequence
@@ -64,7 +64,8 @@ class ChangeReport:
     """What a command prints that changes something: lines for people, or with --json one object on standard output."""
 
     def __init__(self, *, is_json: bool, is_dry_run: bool) -> None:
-        self.is_json, self.is_dry_run = is_json, is_dry_run
+        self.is_json = is_json
+        self.is_dry_run = is_dry_run
 
     def step(self, line: str) -> None:
         """Print a step, or in a dry run what would be done; beside JSON on standard error."""

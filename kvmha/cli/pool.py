@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import stored_samples
 from kvmha.cli import output
@@ -14,7 +15,6 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.protection import WELL
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable
@@ -55,7 +55,8 @@ def print_pools(args: argparse.Namespace, host: Host) -> int:
 def _format_row(state: PoolState) -> tuple[str, ...]:
     size = used = promised = "-"
     if state.size and state.used_percent is not None:
-        size, used = format_bytes(state.size), f"{state.used_percent:.0f} %"
+        size = format_bytes(state.size)
+        used = f"{state.used_percent:.0f} %"
         promised = f"{100 * state.promised / state.size:.0f} %"
     full_in = "not growing" if state.is_growth_known else "-"
     if state.full_in_s is not None:
@@ -89,7 +90,7 @@ def prune(args: argparse.Namespace, host: Host) -> int:
             confirm(only.name, None, f"This deletes {only.name}, made for {only.guest}, with its snapshots, for good.")
         pools = open_pools(host, report.step)
     pruning = Prune(pools, is_dry_run=args.dry_run, only=only, is_now=args.now)
-    details = f"{args.disk or ''}{' --now' * args.now}"
+    details = f"{args.disk or ''}{' --now' if args.now else ''}"
     with operate(host, "pool prune", details=details, is_dry_run=args.dry_run) as operation:
         pruning.run()
         operation.end(FAILED if pruning.problems else 0)

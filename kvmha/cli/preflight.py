@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.migration import movability
@@ -13,7 +14,6 @@ from kvmha.features.migration.preflight import VERDICTS
 from kvmha.policy import migration_devices
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.migration_prediction import MigrationPrediction

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.whatif.quorum import format_verdict, judge_partitions
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator
@@ -26,7 +26,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
     answer = judge_partitions(
         host, args.partition, conf_path=args.corosync_conf, is_device_alive=is_device_alive, is_cold=args.cold
     )
-    judgement, running = answer.judgement, answer.running
+    judgement = answer.judgement
+    running = answer.running
     if args.json:
         print(
             json.dumps({**plain(judgement), **({"running": plain(running)} if running is not None else {})}, indent=2)

@@ -8,11 +8,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import io
+from typing import TYPE_CHECKING
 
 from kvmha.cli import main
 from kvmha.remedy import remedies_of
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any

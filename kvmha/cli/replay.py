@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.errors import UserError
 from kvmha.policy import decisions
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

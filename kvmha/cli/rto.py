@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.status import check_table, recovery_limits
 from kvmha.actions.status.cluster_status import gather_status
@@ -15,7 +16,6 @@ from kvmha.policy.protection import WELL
 from kvmha.policy.recovery_objectives import BREAKS, KEEPS, NOT_PROMISED, UNKNOWN
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

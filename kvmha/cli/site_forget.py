@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.messages import check_confirmation
@@ -10,7 +12,6 @@ from kvmha.features.site import forget, this_site
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site import TAKEN, list_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -20,7 +21,8 @@ if TYPE_CHECKING:
 
 def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby) -> int:
     """Let a guest stay at this site for good."""
-    guest, home = args.guest, standby.settings.of or ""
+    guest = args.guest
+    home = standby.settings.of or ""
     if args.confirm is not None:
         check_confirmation(home if args.lost else guest, args.confirm)
     with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CONTROL):
@@ -58,7 +60,8 @@ def _forget_moved(args: argparse.Namespace, report: ChangeReport, standby: Stand
 def forget_guest(args: argparse.Namespace, host: Host) -> int:
     """Delete a replica once a person has typed its name."""
     report = start_report(args)
-    standby, guest = this_site.open_standby(host, report.step), args.guest
+    standby = this_site.open_standby(host, report.step)
+    guest = args.guest
     state = standby.read_state()
     if guest in state.moved and guest not in state.replicas:
         return _forget_moved(args, report, standby)

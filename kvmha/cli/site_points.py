@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cli.backup_choice import parse_until
 from kvmha.errors import UserError
 from kvmha.features.site.earlier_point import EarlierPoints
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

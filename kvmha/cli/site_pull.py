@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.output import ChangeReport, print_progress, start_report
@@ -13,7 +14,6 @@ from kvmha.host import CommandMissing
 from kvmha.policy.site import format_slow_line
 from kvmha.tools.systemd import background
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable, Iterable

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.cli.output import start_report
@@ -14,7 +15,6 @@ from kvmha.features.site.rehearsal_run import rehearse
 from kvmha.features.site.this_site import open_standby
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -27,7 +27,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
     """Rehearse, and write the report."""
     if args.report is not None and (not os.path.basename(args.report) or os.path.isdir(args.report)):
         raise UserError(f"--report: not a file: {args.report or 'nothing'} (expected a name such as rehearsal.html)")
-    report, begun_at = start_report(args), host.wall_clock()
+    report = start_report(args)
+    begun_at = host.wall_clock()
     standby = open_standby(host, report.step)
     points = parse_points(args, standby)
     try:
@@ -35,7 +36,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
     except KeyboardInterrupt:
         report.step("the rehearsal was ended by a signal, or by a switch; it has no result")
         raise
-    path, source = None, "" if points.is_given else "its replica, "
+    path = None
+    source = "" if points.is_given else "its replica, "
     if args.dry_run:
         for guest in (guest for guest in guests if guest.result is None):
             report.step(f"{guest.guest}: a copy would be started from {source}backup {guest.backup}")

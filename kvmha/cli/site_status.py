@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.actions.status.second_site import gather_site
 from kvmha.cli import output
@@ -11,7 +12,6 @@ from kvmha.policy.protection import WELL
 from kvmha.policy.site import format_loss
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator

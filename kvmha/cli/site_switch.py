@@ -6,6 +6,7 @@ import contextlib
 import functools
 import os
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cli.messages import check_confirmation, confirm
 from kvmha.cli.output import ChangeReport, start_report
@@ -17,7 +18,6 @@ from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import STANDBY
 from kvmha.remedy import with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable, Iterator, Sequence
@@ -49,7 +49,8 @@ def switch_guests(args: argparse.Namespace, host: Host) -> int:
 
     report = _start(args)
     standby = open_standby(host, report.step)
-    link, points = link_to_home(standby), parse_points(args, standby)
+    link = link_to_home(standby)
+    points = parse_points(args, standby)
     with _operate(args, host, "site switch") as operation:
         if args.lost:
             from kvmha.features.site.lost import LostSwitch
@@ -67,7 +68,7 @@ def _operate(args: argparse.Namespace, host: Host, verb: str) -> Iterator[Operat
     """Be the frame; each guest is claimed for the time of its own move."""
     from kvmha.actions.command_frame.frame import operate
 
-    with operate(host, verb, details="--lost" * args.lost, is_dry_run=args.dry_run) as operation:
+    with operate(host, verb, details="--lost" if args.lost else "", is_dry_run=args.dry_run) as operation:
         operation.name_guests(*args.guests)
         yield operation
 
@@ -95,9 +96,13 @@ def return_guests(args: argparse.Namespace, host: Host) -> int:
 
 
 def _move_each(
-    operation: Operation, report: ChangeReport, guests: Sequence[str], move: Callable[[str], Arrival], site: str,
+    operation: Operation,
+    report: ChangeReport,
+    guests: Sequence[str],
+    move: Callable[[str], Arrival],
+    site: str,
     remedy: Callable[[str], str],
-) -> int:  # fmt: skip
+) -> int:
     """Move guests one after the other, until one does not answer."""
     from kvmha.features.site.arrival import describe_failure
 

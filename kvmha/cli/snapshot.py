@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.cli.backup_choice import confirm_loss
@@ -21,7 +22,6 @@ from kvmha.policy.disk_snapshots import MANUAL
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Sequence
@@ -64,7 +64,7 @@ def _run_on_node(args: argparse.Namespace, host: Host, node: str, *words: str) -
 
 def _list_options(args: argparse.Namespace) -> list[str]:
     # Only the options that were given: an older kvmha refuses them.
-    return [*["--dry-run"] * args.dry_run, *["--json"] * args.json]
+    return [*(["--dry-run"] if args.dry_run else []), *(["--json"] if args.json else [])]
 
 
 def _print_created(
@@ -73,14 +73,16 @@ def _print_created(
     """Print what was done, except for the timer, which runs every minute; return the exit code."""
     report = start_report(args)
     for new in created:
-        snapshot, place = new.snapshot, new_snapshot.format_place(new.nodes)
+        snapshot = new.snapshot
+        place = new_snapshot.format_place(new.nodes)
         if args.dry_run:
             report.step(f"{snapshot.guest}: would make a snapshot {place}")
         elif not args.due:
             called = f" ({args.name})" if args.name else ""
             report.step(f"{snapshot.guest}: snapshot {snapshot.id}{called} {place}, file systems {_state(snapshot)}")
-    for snapshot in removed if args.dry_run else ():
-        report.step(f"{snapshot.guest}: would remove snapshot {snapshot.id} on this node")
+    if args.dry_run:
+        for snapshot in removed:
+            report.step(f"{snapshot.guest}: would remove snapshot {snapshot.id} on this node")
     code = _report(problems)
     rows = [{**plain(new.snapshot), "nodes": new.nodes, "name": args.name or "", "note": args.note} for new in created]
     report.finish(created=rows, removed=removed, problems=problems)
@@ -107,9 +109,13 @@ def print_snapshots(args: argparse.Namespace, host: Host) -> int:
 def _as_json(listed: ListedSnapshot) -> dict[str, object]:
     note = listed.record.note if listed.record is not None else ""
     return {
-        **plain(listed.snapshot), "nodes": listed.nodes, "missing": listed.missing, "name": listed.name, "note": note,
+        **plain(listed.snapshot),
+        "nodes": listed.nodes,
+        "missing": listed.missing,
+        "name": listed.name,
+        "note": note,
         "has_definition": listed.record is not None,
-    }  # fmt: skip
+    }
 
 
 def _format_label(listed: ListedSnapshot) -> str:
@@ -117,7 +123,8 @@ def _format_label(listed: ListedSnapshot) -> str:
 
 
 def _format_row(listed: ListedSnapshot) -> tuple[str, ...]:
-    snapshot, places = listed.snapshot, ", ".join([*listed.nodes, *["its images"] * listed.is_in_images])
+    snapshot = listed.snapshot
+    places = ", ".join([*listed.nodes, *(["its images"] if listed.is_in_images else [])])
     lacks = f" (lacks {', '.join(listed.missing)})" if listed.missing else ""
     return snapshot.guest, _made_at(snapshot), snapshot.id, snapshot.kind, places + lacks, _state(snapshot)
 
@@ -131,8 +138,10 @@ def remove(args: argparse.Namespace, host: Host) -> int:
         node = find_node(host, cluster, args.guest)
         if node != own_name(host):
             return _run_on_node(args, host, node, "remove", args.guest, args.id)
-    report, code = start_report(args), _report(listed.problems)
-    chosen, verb = listed.choose(args.id), "would be removed" if args.dry_run else "removed"
+    report = start_report(args)
+    code = _report(listed.problems)
+    chosen = listed.choose(args.id)
+    verb = "would be removed" if args.dry_run else "removed"
 
     def print_removed(nodes: Sequence[str]) -> None:
         report.step(f"{args.guest}: snapshot {args.id} {verb} {new_snapshot.format_place(nodes)}")
@@ -144,16 +153,22 @@ def remove(args: argparse.Namespace, host: Host) -> int:
 
 def restore(args: argparse.Namespace, host: Host) -> int:
     """Restore a snapshot, once a person has confirmed it."""
-    guest, cluster, report = args.guest, cluster_source.gather_live_snapshot(host), start_report(args)
+    guest = args.guest
+    cluster = cluster_source.gather_live_snapshot(host)
+    report = start_report(args)
     node = find_node(host, cluster, guest)
     if args.confirm is not None and node != own_name(host):
         words = [*filter(None, [args.id]), "--confirm", args.confirm, *_list_options(args)]
-        words += [*[snapshot_restore.WITH_DEFINITION] * args.with_definition, *["--override"] * args.override]
+        words += [
+            *([snapshot_restore.WITH_DEFINITION] if args.with_definition else []),
+            *(["--override"] if args.override else []),
+        ]
         return snapshot_restore.restore_on_node(host, node, guest, words)
     listed = ClusterSnapshots(host, cluster, guest)
     _report(listed.problems)
     chosen = snapshot_restore.choose_snapshot(host, cluster, listed, guest, args.id)
-    snapshot, options = chosen.snapshot, make_options(args, host, "snapshot restore", report)
+    snapshot = chosen.snapshot
+    options = make_options(args, host, "snapshot restore", report)
     confirm_loss(args, f"{guest} is stopped, and what it has written since {_made_at(snapshot)} is lost.")
     sizes = snapshot_restore.restore_snapshot(host, chosen, options, with_definition=args.with_definition)
     if args.dry_run:

@@ -6,6 +6,7 @@ import contextlib
 import json
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.actions.status.cluster_status import gather_status, watch_status
 from kvmha.actions.status.status_feed import StatusFeed, format_status
@@ -13,7 +14,6 @@ from kvmha.cli import cluster_options
 from kvmha.errors import UserError
 from kvmha.policy.protection import WELL
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import textwrap
+from typing import TYPE_CHECKING
 
 from rich.console import Group
 from rich.table import Table
@@ -11,7 +12,6 @@ from rich.text import Text
 from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import GuestProtection, ProtectionPoint, ProtectionStatus

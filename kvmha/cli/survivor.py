@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cli import cluster_options
 from kvmha.cli.output import start_report
 from kvmha.cluster.whatif import survivor
@@ -9,7 +11,6 @@ from kvmha.errors import UserError
 from kvmha.policy.survivor import CHANGE, KEEP
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator
@@ -31,7 +32,9 @@ def run(args: argparse.Namespace, host: Host) -> int:
             report.finish(written=False, problem="")
         return 0
     plan = survivor.plan_survivor(host, cluster_options.chosen_files(args))
-    survival, is_written, problem = plan.decision, False, ""
+    survival = plan.decision
+    is_written = False
+    problem = ""
     is_applied = args.apply and survival.act == CHANGE
     if is_applied and not args.dry_run:
         try:
@@ -53,13 +56,15 @@ def run(args: argparse.Namespace, host: Host) -> int:
 def report_lines(survival: SurvivorDecision, *, is_applied: bool, is_written: bool, problem: str) -> Iterator[str]:
     """Yield the lines for people."""
     yield survival.said
-    for reason in survival.choice.reasons[1:] if survival.choice is not None else ():
-        yield f"    {reason}"
+    if survival.choice is not None:
+        for reason in survival.choice.reasons[1:]:
+            yield f"    {reason}"
     for caution in survival.cautions:
         if caution.said != survival.said:
             yield f"!! {caution.said}"
     for device in sorted({*survival.delays, *survival.now}):
-        previous, wanted = survival.now.get(device), survival.delays.get(device)
+        previous = survival.now.get(device)
+        wanted = survival.delays.get(device)
         if previous != wanted:
             to = f"pcmk_delay_base={wanted} instead of the configured delay" if wanted else "the configured delay"
             verb = "now has" if is_written else "would get" if is_applied and not problem else "needs"

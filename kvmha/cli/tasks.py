@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import cluster_tasks, tasks
 from kvmha.cli.output import print_table
@@ -14,7 +15,6 @@ from kvmha.policy.formats import format_duration
 from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -42,9 +42,10 @@ def run(args: argparse.Namespace, host: Host) -> int:
         print_table(COLUMNS, (_format_row(task, host.wall_clock()) for task in found.tasks))
     else:
         print("no tasks")
-    for work in () if args.json else found.unfinished:
-        since = f", since {_format_time(work.since)}" if work.since else ""
-        print(_printable(f"unfinished{since}: {describe(work)}"))
+    if not args.json:
+        for work in found.unfinished:
+            since = f", since {_format_time(work.since)}" if work.since else ""
+            print(_printable(f"unfinished{since}: {describe(work)}"))
     sys.stdout.flush()
     for node, why in found.unreached.items():
         print(f"kvmha: {node}: cannot be asked, so its tasks are missing: {why}", file=sys.stderr)
@@ -54,13 +55,16 @@ def run(args: argparse.Namespace, host: Host) -> int:
 def _format_row(task: tasks.Task, now: float) -> tuple[str, ...]:
     is_running = task.result == tasks.RUNNING
     until = now if is_running else task.ended_at
-    guests = ",".join(task.guests[:MOST_GUESTS]) + ",..." * (len(task.guests) > MOST_GUESTS)
+    guests = ",".join(task.guests[:MOST_GUESTS]) + (",..." if len(task.guests) > MOST_GUESTS else "")
     note = f"process {task.pid}" if is_running else task.remedy
     cells = (
         _format_time(task.started_at),
-        "-" if until is None else format_duration(until - task.started_at), task.node, task.user,
-        " ".join(filter(None, (task.verb, guests, task.details))), f"{task.result} ({note})" if note else task.result,
-    )  # fmt: skip
+        "-" if until is None else format_duration(until - task.started_at),
+        task.node,
+        task.user,
+        " ".join(filter(None, (task.verb, guests, task.details))),
+        f"{task.result} ({note})" if note else task.result,
+    )
     return tuple(map(_printable, cells))
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import argparse
+from typing import TYPE_CHECKING
 
 from kvmha.cli.output import start_report
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.drain import undrain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.cli.update_lines import plan_lines, status_lines
@@ -13,7 +14,6 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.update_run import STOPPED
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

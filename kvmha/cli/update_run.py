@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import sys
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.cli.migration_progress import TerminalReporter
@@ -12,7 +13,6 @@ from kvmha.cli.update_lines import difference_lines, plan_lines, status_lines
 from kvmha.features.update import rolling_update
 from kvmha.features.update.rolling_update import RollingUpdate, UpdateRequest
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -23,22 +23,32 @@ if TYPE_CHECKING:
 def run_update(args: argparse.Namespace, host: Host) -> int:
     """Update the nodes, and print how that goes."""
     request = UpdateRequest(
-        node=args.node, continues=args.continues, pauses=args.pause, is_one_way=args.one_way,
-        open_gates=tuple(args.open_gates), watched=tuple(args.watch), is_attended=sys.stdin.isatty(),
+        node=args.node,
+        continues=args.continues,
+        pauses=args.pause,
+        is_one_way=args.one_way,
+        open_gates=tuple(args.open_gates),
+        watched=tuple(args.watch),
+        is_attended=sys.stdin.isatty(),
         is_dry_run=args.dry_run,
-    )  # fmt: skip
+    )
     update = RollingUpdate(
-        host, request, TerminalReporter(host, is_quiet=args.json),
+        host,
+        request,
+        TerminalReporter(host, is_quiet=args.json),
         show_plans=lambda plans: output.print_wrapped(plan_lines(plans, ())),
         accepts_one_way=partial(_accepts_one_way, args),
-    )  # fmt: skip
+    )
     with contextlib.redirect_stdout(sys.stderr if args.json else sys.stdout):
         result = update.run()
         _print_result(result, host.wall_clock())
     output.start_report(args).finish(
-        result=result.ending, said=result.message, update=result.run, successor=result.successor,
+        result=result.ending,
+        said=result.message,
+        update=result.run,
+        successor=result.successor,
         differences=result.run.differences if result.run is not None else result.differences,
-    )  # fmt: skip
+    )
     return rolling_update.EXIT_CODES.get(result.ending, 0)
 
 

@@ -16,11 +16,11 @@ import signal
 import stat
 import sys
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import HIDDEN, hide_addresses, is_secret
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Any, TextIO
@@ -106,12 +106,15 @@ class _Lines(io.TextIOBase):
     encoding = "utf-8"
 
     def __init__(self, stream: TextIO, change: Callable[[str], str]) -> None:
-        self._stream, self._change, self._text = stream, change, ""
+        self._stream = stream
+        self._change = change
+        self._text = ""
 
     def write(self, text: str) -> int:
         self._text += text
         if text.endswith("\n"):
-            whole, self._text = self._text, ""
+            whole = self._text
+            self._text = ""
             self._stream.write(self._change(whole))
             self._stream.flush()
         return len(text)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cli import cluster_options, output
 from kvmha.cluster.whatif import prediction, report, timeline_svg
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

@@ -31,7 +31,8 @@ def pack(files: Mapping[str, bytes]) -> bytes:
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, content in sorted(files.items()):
             entry = tarfile.TarInfo(name)
-            entry.size, entry.mode = len(content), 0o600
+            entry.size = len(content)
+            entry.mode = 0o600
             archive.addfile(entry, io.BytesIO(content))
     return gzip.compress(packed.getvalue(), compresslevel=3, mtime=0)
 

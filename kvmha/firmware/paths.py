@@ -30,8 +30,10 @@ def parse_paths(xml: str) -> dict[str, str]:
     A TPM whose state is dropped on purpose is left out, and so is NVRAM that is not a file.
     """
     domain = parse_tree(xml)
-    identity, files = parse_identity(xml.encode()), {}
-    loader, nvram = domain.find("os/loader"), domain.find("os/nvram")
+    identity = parse_identity(xml.encode())
+    files = {}
+    loader = domain.find("os/loader")
+    nvram = domain.find("os/nvram")
     is_flash = domain.find("os[@firmware='efi']") is not None or domain.find("os/loader[@type='pflash']") is not None
     is_stateless = loader is not None and (loader.get("stateless") == "yes" or loader.get("type") == "rom")
     if (is_flash or nvram is not None) and not is_stateless and (nvram is None or nvram.get("type", "file") == "file"):

@@ -43,11 +43,21 @@ class GuestFirmware:
     """The state of one guest, seen from this node. Methods raise CommandError and OSError."""
 
     def __init__(
-        self, host: Host, resource: str, uuid: str, files: Mapping[str, str], *, peer_uri: Callable[[str], str],
+        self,
+        host: Host,
+        resource: str,
+        uuid: str,
+        files: Mapping[str, str],
+        *,
+        peer_uri: Callable[[str], str],
         time_left: Callable[[], float] = lambda: 3 * CALL_LIMIT,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``files`` are libvirt's own on this node, as ``paths.find_local_paths`` returns them."""
-        self._host, self._resource, self._uuid, self._peer_uri, self._left = host, resource, uuid, peer_uri, time_left
+        self._host = host
+        self._resource = resource
+        self._uuid = uuid
+        self._peer_uri = peer_uri
+        self._left = time_left
         self._paths = dict(files)
         self._copies = LocalCopies(host, uuid)
         self.what = paths.describe(files)
@@ -57,7 +67,8 @@ class GuestFirmware:
 
         It is empty for a guest that has never run. Raises FirmwareError if the guest has one that cannot be had.
         """
-        record, own = self._query_record(), self._read_own()
+        record = self._query_record()
+        own = self._read_own()
         generation, files = self._copies.newest()
         if (record is None and own.keys() != self._paths.keys()) or (record and record.generation > generation):
             generation, files = self._fetch(generation, files)
@@ -79,7 +90,8 @@ class GuestFirmware:
         """Give libvirt the newest state for a start; return its generation if the guest had a newer one, else 0."""
         with self._locked():
             state, is_old = self.read_current()
-            own, generation = self._read_own(), self._copies.newest()[0]
+            own = self._read_own()
+            generation = self._copies.newest()[0]
             if any(state[name] != content for name, content in own.items()):
                 self._keep_replaced(own)
             user = find_guest_user(self._host)
@@ -109,7 +121,8 @@ class GuestFirmware:
         ``is_trusted`` says that the guest was started by the cluster or came by a live migration.
         """
         with self._locked():
-            record, own = self._query_record(), self._read_own()
+            record = self._query_record()
+            own = self._read_own()
             last = record.generation if record is not None else 0
             if not is_trusted and self._copies.read_base() < last:
                 problem = f"was not started by the cluster, so its {self.what} may be empty"
@@ -166,7 +179,8 @@ class GuestFirmware:
         held.update({node: generation for node, answer in answers.items() if answer is None})
         record = FirmwareRecord(uuid=self._uuid, generation=generation, copies=held)
         if record != before:
-            name, text = firmware_copies.property_name(self._resource), firmware_copies.format_record(record)
+            name = firmware_copies.property_name(self._resource)
+            text = firmware_copies.format_record(record)
             crm_attribute.write_property(self._host, firmware_copies.BLOCK, name, text, timeout=self._limit())
         return {node: str(answer) for node, answer in answers.items() if answer is not None}
 

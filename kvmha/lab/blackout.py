@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import json
 import socket
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime.write_check import LINES, Writers, WriteService
 from kvmha.lab.guest import parse_answer
@@ -22,7 +23,6 @@ from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import guest_order
 from kvmha.tools.systemd import cluster_log
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Any
@@ -30,8 +30,9 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.lab import Lab
 
-LIMIT_S, OWN_KERNEL_LIMIT_S = 300.0, 1200.0
-"""Seconds for the shutdown, and again for the start. They end a drill that went wrong, and measure nothing."""
+# Seconds for the shutdown, and again for the start. They end a drill that went wrong, and measure nothing.
+LIMIT_S = 300.0
+OWN_KERNEL_LIMIT_S = 1200.0
 
 QUERY_TIMEOUT_S = 120.0
 
@@ -46,7 +47,10 @@ class BlackoutDrill:
     def __init__(
         self, host: Host, lab: Lab, *, apart_s: float, writes: Sequence[str], report: Callable[[str], None]
     ) -> None:
-        self._host, self._lab, self._apart_s, self._report = host, lab, apart_s, report
+        self._host = host
+        self._lab = lab
+        self._apart_s = apart_s
+        self._report = report
         self._nodes = [node.name for node in lab.plan.nodes]
         self._limit_s = OWN_KERNEL_LIMIT_S if lab.plan.has_kernels else LIMIT_S
         self._network = netns.path_of(lab.plan.netns)
@@ -63,7 +67,8 @@ class BlackoutDrill:
 
     def run(self) -> Blackout:
         """Run it, and return what was observed; all nodes have power afterwards. Raises LabError, CommandError."""
-        host, guests = self._host, self._guests
+        host = self._host
+        guests = self._guests
         clients = Clients(tuple(ProbeTarget(name=n, kind=SERVICE, address=a, port=PORT) for n, a in guests.items()))
         services = tuple(WriteService(name=name, kind=LINES, host=guests[name], port=PORT) for name in self._writes)
         writers = Writers(services, f"blackout{host.wall_clock():.0f}")
@@ -92,9 +97,10 @@ class BlackoutDrill:
         times = {}
         for name, answers in clients.answers.items():
             times[name] = seen.guests[name].replace(
-                last_answer_at=max(at for at in answers if at <= off_at), booted_at=booted_at[name],
+                last_answer_at=max(at for at in answers if at <= off_at),
+                booted_at=booted_at[name],
                 first_answer_at=next((at for at in answers if at > off_at), None),
-            )  # fmt: skip
+            )
         for name, result in written.items():
             times[name] = times[name].replace(
                 records=result.acknowledged, lost_records=len(result.lost), read_error=result.message

@@ -8,11 +8,11 @@ not answer the cipher-suite query, so that ipmitool waits ten seconds for it unl
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.lab import emulators, redfish
 from kvmha.lab.plan import BMC_PASSWORD, BMC_USER
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.plan import LabPlan, NodePlan

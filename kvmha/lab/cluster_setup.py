@@ -6,6 +6,7 @@ import contextlib
 import functools
 import io
 import tarfile
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.cluster.description.resource_ids import fence_device_id
@@ -27,7 +28,6 @@ from kvmha.lab.plan import (
 )
 from kvmha.tools.pacemaker import crm_mon
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.image import Progress
@@ -61,9 +61,10 @@ PCS_TIMEOUT_S = 400.0
 START_TIMEOUT_S = 180.0
 OWN_KERNEL_START_TIMEOUT_S = 600.0
 
-OWN_KERNEL_FACTOR, EMULATED_FACTOR = 3, 5
-"""The patience with nodes on User Mode Linux, and with those whose processors are emulated. The former start processes
-about ten times slower: where the machine had other work too, a guest's start of 40 s took more than its 90."""
+# The patience with nodes on User Mode Linux, and with those whose processors are emulated. The former start processes
+# about ten times slower: where the machine had other work too, a guest's start of 40 s took more than its 90.
+OWN_KERNEL_FACTOR = 3
+EMULATED_FACTOR = 5
 
 SLOW_FENCING = {f"pcmk_{action}_timeout": 180 for action in ("monitor", "status", "off", "reboot")}
 """Seconds for a fence agent on an emulated processor, where Python alone takes ten to start."""
@@ -279,7 +280,8 @@ def _wait_started(host: Host, lab: Lab, first: str, progress: Progress) -> None:
     deadline = host.now() + timeout
     lacking = "an answer of the cluster"
     while host.now() < deadline:
-        begun, status = host.now(), None
+        begun = host.now()
+        status = None
         with contextlib.suppress(CommandTimeout):
             status = crm_mon.parse(lab.run(first, *crm_mon.ARGV, timeout=30.0, ok=None).out)
         now = lacking if status is None else _find_missing(lab.plan, status)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 import select
+from typing import TYPE_CHECKING
 
 from kvmha.host import SIGKILL, CommandTimeout
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -18,9 +18,13 @@ EXIT_TIMEOUT_S = 10.0
 
 
 def run_by_line(
-    host: Host, *argv: str, on_line: Callable[[str], None], timeout_s: float, env: dict[str, str] | None = None,
+    host: Host,
+    *argv: str,
+    on_line: Callable[[str], None],
+    timeout_s: float,
+    env: dict[str, str] | None = None,
     is_alive: Callable[[], bool] = lambda: False,
-) -> int:  # fmt: skip
+) -> int:
     """Run a command, pass every line that it prints to ``on_line``, and return its exit code.
 
     After ``timeout_s`` seconds it has as many more if ``is_alive`` says so, and so on. Raises CommandMissing,

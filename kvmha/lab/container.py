@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.lab import network
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.node_base import NodeBase
@@ -66,18 +66,38 @@ def start(host: Host, plan: LabPlan, node: NodePlan, base: NodeBase, *, env: dic
     optional = ["/dev/fuse"] if host.exists("/dev/fuse") else []
     own = f"{node.folder}/devices" if base.kvm else ""
     devices = [f"--bind={path}" for path in ("/dev/net/tun", *optional, *([f"{own}/kvm:/dev/kvm"] if own else []))]
-    # fmt: off
     host.start(
-        "unshare", "--mount", "--propagation", "slave",
-        "sh", "-c", BOOT, "kvmha-lab-node",
-        f"{node.folder}/root", ":".join(base.layers), f"{node.folder}/upper", f"{node.folder}/work", node.netns,
-        network.netns_path(node.netns), _firmware(host, plan), own,
-        "--quiet", "--register=no", "--keep-unit", f"--directory={node.folder}/root", f"--machine={node.netns}",
-        f"--hostname={plan.host_name(node)}", *devices, "--capability=all", "--link-journal=no",
-        "--resolv-conf=off", "--timezone=off", "--boot",
-        log=f"{node.folder}/console.log", env={**env, **WRITABLE},
+        "unshare",
+        "--mount",
+        "--propagation",
+        "slave",
+        "sh",
+        "-c",
+        BOOT,
+        "kvmha-lab-node",
+        f"{node.folder}/root",
+        ":".join(base.layers),
+        f"{node.folder}/upper",
+        f"{node.folder}/work",
+        node.netns,
+        network.netns_path(node.netns),
+        _firmware(host, plan),
+        own,
+        "--quiet",
+        "--register=no",
+        "--keep-unit",
+        f"--directory={node.folder}/root",
+        f"--machine={node.netns}",
+        f"--hostname={plan.host_name(node)}",
+        *devices,
+        "--capability=all",
+        "--link-journal=no",
+        "--resolv-conf=off",
+        "--timezone=off",
+        "--boot",
+        log=f"{node.folder}/console.log",
+        env={**env, **WRITABLE},
     )
-    # fmt: on
 
 
 def _firmware(host: Host, plan: LabPlan) -> str:

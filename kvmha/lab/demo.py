@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import Host
 from kvmha.lab.cluster_setup import FLOATING_IP
 from kvmha.lab.failover_observer import FailoverObserver
@@ -13,7 +15,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -35,10 +36,14 @@ SETTLE_S = 2.0
 
 
 PHASES = {
-    timeline.FAULT: "power cut", timeline.LOST: "lost", timeline.FENCING_ASKED: "fencing asked",
-    timeline.FENCED: "fencing confirmed", timeline.START_ASKED: "start asked", timeline.PROCESS_UP: "QEMU running",
+    timeline.FAULT: "power cut",
+    timeline.LOST: "lost",
+    timeline.FENCING_ASKED: "fencing asked",
+    timeline.FENCED: "fencing confirmed",
+    timeline.START_ASKED: "start asked",
+    timeline.PROCESS_UP: "QEMU running",
     timeline.ANSWERS: "answers",
-}  # fmt: skip
+}
 """The phases that are shown, and their names."""
 
 
@@ -248,7 +253,8 @@ def _summarize_recovery(observer: FailoverObserver, name: str, moments: list[Mom
     def seconds(phase: str) -> float | None:
         return own[PHASES[phase]].at - cut_at if PHASES[phase] in own else None
 
-    start, back = own.get(PHASES[timeline.START_ASKED]), own.get(PHASES[timeline.ANSWERS])
+    start = own.get(PHASES[timeline.START_ASKED])
+    back = own.get(PHASES[timeline.ANSWERS])
     return Recovery(
         name=name,
         node=start.node if start is not None else "",

@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 import shlex
 import sys
+from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.host import SIGKILL
 from kvmha.lab import network, nodes
 from kvmha.lab.plan import MARK, LabError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

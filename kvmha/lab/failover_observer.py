@@ -49,9 +49,10 @@ class FailoverObserver:
         self.answers = {target.name: [] for target in targets}
         package = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
         self._start(*self._outside_argv(*client_argv(targets)), env={"PYTHONPATH": package})
-        for node in plan.nodes if self._reads_journals else ():
-            if self._lab.leader(node.name) is not None:
-                self._start(*self._lab.enter_argv(node.name, *cluster_log.ARGV), is_journal=True)
+        if self._reads_journals:
+            for node in plan.nodes:
+                if self._lab.leader(node.name) is not None:
+                    self._start(*self._lab.enter_argv(node.name, *cluster_log.ARGV), is_journal=True)
         self.process_watch.__enter__()
         return self
 

@@ -10,6 +10,7 @@ import base64
 import hashlib
 import os
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandTimeout
 from kvmha.lab import initramfs
@@ -18,7 +19,6 @@ from kvmha.lab.lock import Lock
 from kvmha.lab.plan import LabError
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.image import Image, Progress
@@ -153,9 +153,17 @@ def ensure_guest_files(host: Host, image: Image, progress: Progress) -> GuestFil
 
 
 def domain_xml(
-    guest: GuestPlan, *, suite: str, kvm: bool, ignore_acpi: bool = False, has_agent: bool = False, disk: str = "",
-    memory_mib: int = MEMORY_MIB, code_mib: int = CODE_MIB, is_shared: bool = False,
-) -> str:  # fmt: skip
+    guest: GuestPlan,
+    *,
+    suite: str,
+    kvm: bool,
+    ignore_acpi: bool = False,
+    has_agent: bool = False,
+    disk: str = "",
+    memory_mib: int = MEMORY_MIB,
+    code_mib: int = CODE_MIB,
+    is_shared: bool = False,
+) -> str:
     """Return the libvirt domain of a guest; with ``ignore_acpi`` it takes no notice of its power button.
 
     ``suite`` is that of the node: its QEMU may need help. ``disk`` is the path of a raw image or of a block device, on
@@ -166,7 +174,8 @@ def domain_xml(
         command_line += " kvmha.ignore_acpi"
     tcg = "" if kvm else f"<tcg><tb-cache unit='MiB'>{code_mib}</tb-cache></tcg>"
     topology = f"<topology sockets='1' cores='{guest.cores}' threads='1'/>" if guest.cores > 1 else ""
-    namespace, arguments = "", ""
+    namespace = ""
+    arguments = ""
     if not kvm and suite == "bookworm":
         namespace = " xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'"
         arguments = ODD_MEMORY.format(kib=memory_mib * 1024 + ODD_KIB)
@@ -291,7 +300,8 @@ def _copy_entry(image: Image, path: str) -> initramfs.Entry:
     status = os.stat(image.root + path)
     # In the archive /lib and /lib64 are links, as in the image.
     name = f"usr{path}" if path.startswith(("/lib/", "/lib64/")) else path[1:]
-    mode, changed = status.st_mode & 0o777, int(status.st_mtime)
+    mode = status.st_mode & 0o777
+    changed = int(status.st_mtime)
     return initramfs.file_entry(name, _read(image.root + path), mode=mode, changed=changed)
 
 
@@ -314,13 +324,28 @@ def _test_boot(host: Host, image: Image, folder: str, progress: Progress) -> Non
 
 
 def _boots(host: Host, image: Image, folder: str, accelerator: str) -> bool:
-    # fmt: off
     qemu = (
-        "qemu-system-x86_64", "-nodefaults", "-no-user-config", "-display", "none", "-serial", "stdio", "-no-reboot",
-        "-machine", f"pc,accel={accelerator}", "-cpu", CPU_MODEL, "-m", str(MEMORY_MIB),
-        "-kernel", "/mnt/vmlinuz", "-initrd", "/mnt/initrd", "-append", f"{COMMAND_LINE} kvmha.try",
+        "qemu-system-x86_64",
+        "-nodefaults",
+        "-no-user-config",
+        "-display",
+        "none",
+        "-serial",
+        "stdio",
+        "-no-reboot",
+        "-machine",
+        f"pc,accel={accelerator}",
+        "-cpu",
+        CPU_MODEL,
+        "-m",
+        str(MEMORY_MIB),
+        "-kernel",
+        "/mnt/vmlinuz",
+        "-initrd",
+        "/mnt/initrd",
+        "-append",
+        f"{COMMAND_LINE} kvmha.try",
     )
-    # fmt: on
     script = 'mount --bind "$1" "$2/mnt" && mount --bind /dev "$2/dev" && shift && exec chroot "$@"'
     argv = isolated_argv("sh", "-c", script, "kvmha-lab", folder, image.root, *qemu)
     try:

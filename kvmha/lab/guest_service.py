@@ -54,7 +54,10 @@ class Memory:
         """Dirty ``size`` MiB at ``rate`` MiB/s from now on; 0 stops. Raises ValueError, MemoryError."""
         if rate < 0 or size < 0 or (rate and not size):
             raise ValueError("RATE and SIZE are whole MiB")
-        self.rate, self.size, self._at, self._debt = rate, size if rate else 0, 0, 0.0
+        self.rate = rate
+        self.size = size if rate else 0
+        self._at = 0
+        self._debt = 0.0
         if not rate:
             self._block, self._noise = bytearray(), memoryview(b"")
             return
@@ -225,7 +228,8 @@ class Service:
 
 def _noise(size: int) -> bytes:
     """Return that many bytes without a zero among them, made much faster than the guest's random source makes them."""
-    state, words = 0x9E3779B97F4A7C15, []
+    state = 0x9E3779B97F4A7C15
+    words = []
     for _ in range(4096):
         state = (state * 6364136223846793005 + 1442695040888963407) % (1 << 64)
         words.append((state | 0x0101010101010101).to_bytes(8, "little"))

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import os
 import tempfile
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.lab import image, redfish, uml, vagrant, vagrant_box
 from kvmha.lab.plan import CONTAINER, SIZES, UML, VAGRANT, cache_folder
 from kvmha.policy.units import GIB, MIB
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.plan import LabPlan
@@ -115,9 +115,11 @@ def memory_error(meminfo: str, count: int, node_memory: int = NODE_MEMORY) -> st
     """Tell that there is too little memory for that many nodes, from the text of /proc/meminfo, or return None."""
     for line in meminfo.splitlines():
         if line.startswith("MemAvailable:"):
-            available, needed = int(line.split()[1]) * 1024, count * node_memory
+            available = int(line.split()[1]) * 1024
+            needed = count * node_memory
             if available < needed:
-                has, wants = f"{available / GIB:.1f}", f"{needed / GIB:.2g}"
+                has = f"{available / GIB:.1f}"
+                wants = f"{needed / GIB:.2g}"
                 remedy = "free some, or use fewer nodes" if count > min(SIZES) else "free some"
                 return f"only {has} GiB of memory available ({count} nodes need {wants}; {remedy})"
     return None

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandTimeout
 from kvmha.lab import command_output, image_packages, initramfs
@@ -18,7 +19,6 @@ from kvmha.lab.plan import LabError, cache_folder, state_folder
 from kvmha.policy.units import GIB
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -88,13 +88,21 @@ def remove_unfinished_builds(host: Host) -> None:
 
 def isolated_argv(*argv: str) -> tuple[str, ...]:
     """Return a command that takes its children and its mounts with it, and that dies when the calling process does."""
-    # fmt: off
     return (
-        "setpriv", "--pdeathsig", "KILL",
-        "unshare", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child=KILL", "--mount-proc", "--",
+        "setpriv",
+        "--pdeathsig",
+        "KILL",
+        "unshare",
+        "--mount",
+        "--propagation",
+        "private",
+        "--pid",
+        "--fork",
+        "--kill-child=KILL",
+        "--mount-proc",
+        "--",
         *argv,
     )
-    # fmt: on
 
 
 def disk_space_error(folder: str, needed: int) -> str | None:

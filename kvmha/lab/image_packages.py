@@ -76,13 +76,32 @@ DISABLED = (
 # Nobody logs in on a terminal, and nothing shall start by the clock and disturb a measurement. The services of LVM
 # would work on the volumes of the machine below a container. NFS 4 needs none of the helpers of NFS 3.
 MASKED = (
-    "console-getty.service", "getty@tty1.service", "e2scrub_reap.service", "e2scrub_all.timer", "apt-daily.timer",
-    "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "fstrim.timer", "logrotate.timer", "systemd-networkd.service",
-    "systemd-tmpfiles-clean.timer", "systemd-pstore.service", "systemd-timesyncd.service", "modprobe@.service",
-    "lvm2-monitor.service", "blk-availability.service", "lvm2-lvmpolld.socket",
-    "systemd-modules-load.service", "sys-kernel-debug.mount", "sys-kernel-tracing.mount",
-    "rpcbind.service", "rpcbind.socket", "rpc-statd.service", "rpc-statd-notify.service", "nfs-blkmap.service",
-)  # fmt: skip
+    "console-getty.service",
+    "getty@tty1.service",
+    "e2scrub_reap.service",
+    "e2scrub_all.timer",
+    "apt-daily.timer",
+    "apt-daily-upgrade.timer",
+    "dpkg-db-backup.timer",
+    "fstrim.timer",
+    "logrotate.timer",
+    "systemd-networkd.service",
+    "systemd-tmpfiles-clean.timer",
+    "systemd-pstore.service",
+    "systemd-timesyncd.service",
+    "modprobe@.service",
+    "lvm2-monitor.service",
+    "blk-availability.service",
+    "lvm2-lvmpolld.socket",
+    "systemd-modules-load.service",
+    "sys-kernel-debug.mount",
+    "sys-kernel-tracing.mount",
+    "rpcbind.service",
+    "rpcbind.socket",
+    "rpc-statd.service",
+    "rpc-statd-notify.service",
+    "nfs-blkmap.service",
+)
 
 FILES = {
     "/etc/systemd/journald.conf.d/lab.conf": """\
@@ -146,13 +165,19 @@ def customize_script() -> str:
 def mmdebstrap_argv(suite: str, folder: str, customize: str) -> tuple[str, ...]:
     """Return the command that makes an image's root in ``folder``; ``customize`` is the path of the script."""
     packages = ",".join(node_packages(suite))
-    # fmt: off
     return (
-        "mmdebstrap", "--mode=root", "--verbose", "--variant=important", "--architectures=amd64", "--format=directory",
-        f"--include={packages}", *(f"--dpkgopt={option}" for option in DPKG_OPTIONS),
-        f"--customize-hook={customize}", suite, folder,
+        "mmdebstrap",
+        "--mode=root",
+        "--verbose",
+        "--variant=important",
+        "--architectures=amd64",
+        "--format=directory",
+        f"--include={packages}",
+        *(f"--dpkgopt={option}" for option in DPKG_OPTIONS),
+        f"--customize-hook={customize}",
+        suite,
+        folder,
     )
-    # fmt: on
 
 
 def image_hash(suite: str) -> str:

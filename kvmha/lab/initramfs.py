@@ -6,10 +6,10 @@ import lzma
 import os
 import re
 import stat
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -97,8 +97,9 @@ def modules(folder: str, wanted: Iterable[str]) -> list[tuple[str, bytes]]:
         content = _read_module(files[name])
         # modinfo(8) prints this section; "depends" names the modules whose symbols this one uses.
         needs = re.search(rb"\0depends=([^\0]*)\0", content)
-        for need in needs[1].decode().split(",") if needs else ():
-            add(need)
+        if needs:
+            for need in needs[1].decode().split(","):
+                add(need)
         ordered[name] = content
 
     for name in wanted:

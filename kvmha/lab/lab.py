@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha.host import PATH
 from kvmha.lab import (
@@ -47,7 +48,6 @@ from kvmha.remedy import advise
 from kvmha.stored_json import from_plain
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
@@ -199,8 +199,9 @@ class Lab:
             if is_vagrant:
                 self._create_machines(progress, own, built, kit, package)
             self._start(progress)
-            for node in self.plan.nodes if self.plan.drbd_modules else ():
-                self.run(node.name, "depmod", timeout=300.0)
+            if self.plan.drbd_modules:
+                for node in self.plan.nodes:
+                    self.run(node.name, "depmod", timeout=300.0)
             self.host.write(f"{self.plan.folder}/up", "")
         except BaseException:
             # Whatever it was, also an impatient ^C: what is half made is of no use to anyone.
@@ -209,7 +210,7 @@ class Lab:
 
     def _create_machines(
         self, progress: Progress, own: str, built: image.Image, kit: guest.GuestFiles, package: str | None
-    ) -> None:  # fmt: skip
+    ) -> None:
         # Its templates need libraries that no other verb does.
         from kvmha.lab import vagrant_box, vagrant_site
 
@@ -365,9 +366,14 @@ class Lab:
     # ------------------------------------------------------ working in nodes
 
     def run(
-        self, name: str, *argv: str, timeout: float, ok: tuple[int, ...] | None = (0,), given: str = "",
+        self,
+        name: str,
+        *argv: str,
+        timeout: float,
+        ok: tuple[int, ...] | None = (0,),
+        given: str = "",
         env: dict[str, str] | None = None,
-    ) -> Completed:  # fmt: skip
+    ) -> Completed:
         """Run a command in a node as Host.run does on the machine. Raises LabError if the node has no power."""
         command = self.enter_argv(name, *argv)
         return self.host.run(*command, timeout=timeout, ok=ok, given=given, env={"HOME": "/root", **(env or {})})

@@ -7,12 +7,12 @@ What it starts (QEMU, dnsmasq) lives in the namespace as well, by which all of i
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.lab import network
 from kvmha.lab.plan import MACHINE_PREFIX, MARK, LabError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Completed, Host
     from kvmha.lab.plan import LabPlan
@@ -77,13 +77,22 @@ def start(host: Host, plan: LabPlan) -> None:
         return
     for path, text in FILES.items():
         host.write(f"{folder(plan)}/{path}", text)
-    # fmt: off
     host.start(
-        "nsenter", f"--net={network.netns_path(plan.netns)}", "--",
-        "unshare", "--mount", "--propagation", "private", "sh", "-c", START, "kvmha-lab-libvirt", folder(plan),
-        log=f"{plan.folder}/libvirt.log", env={MARK: plan.folder},
+        "nsenter",
+        f"--net={network.netns_path(plan.netns)}",
+        "--",
+        "unshare",
+        "--mount",
+        "--propagation",
+        "private",
+        "sh",
+        "-c",
+        START,
+        "kvmha-lab-libvirt",
+        folder(plan),
+        log=f"{plan.folder}/libvirt.log",
+        env={MARK: plan.folder},
     )
-    # fmt: on
     if not any(is_answering(host, plan) for _ in host.poll(START_TIMEOUT_S, 0.2)):
         raise LabError(f"libvirtd did not answer within {START_TIMEOUT_S:.0f} s (log: {plan.folder}/libvirt.log)")
     _define_networks(host, plan)

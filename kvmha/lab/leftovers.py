@@ -7,11 +7,11 @@ carries the lab's mark in its environment.
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.host import SIGKILL, CommandError
 from kvmha.lab import network, nodes
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -72,7 +72,8 @@ def _is_lab_process(host: Host, plan: LabPlan, pid: int, held: set[tuple[int, in
 
 def _ancestors(host: Host) -> set[int]:
     """Return our own process id and those of our parents."""
-    ancestors, pid = set(), os.getpid()
+    ancestors = set()
+    pid = os.getpid()
     while pid > 0:
         ancestors.add(pid)
         try:

@@ -5,9 +5,10 @@ A node and its controller live while one of these outlets is on, and the node bo
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.lab.plan import STRIPS
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.plan import LabPlan, NodePlan

@@ -9,11 +9,11 @@ kernel of its own has no namespace: its cables are taps, and cut by taking the t
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandFailed
 from kvmha.lab.plan import STRIPS
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -64,7 +64,8 @@ def plug_in(host: Host, plan: LabPlan, node: NodePlan) -> None:
 
 def _plug_in_taps(host: Host, plan: LabPlan, node: NodePlan) -> None:
     """Make the cables of a node with a kernel of its own: it holds their other ends itself, and has no namespace."""
-    cut, lines = cut_links(host, node), []
+    cut = cut_links(host, node)
+    lines = []
     for index, port in enumerate(ports(node)):
         # A port that is cut is of no bridge, and must not be answered by the lab itself.
         lines += [
@@ -79,7 +80,8 @@ def _plug_in_veths(host: Host, plan: LabPlan, node: NodePlan) -> None:
     """Make the namespace and the cables of a container, and give it its addresses."""
     _add_namespace(host, node.netns)
     cut = cut_links(host, node)
-    outside, inside = [], ["link set lo up"]
+    outside = []
+    inside = ["link set lo up"]
     for index, bridge in enumerate(BRIDGES):
         port = ports(node)[index]
         outside += [

@@ -6,17 +6,18 @@ All machines stand on one layer, so its units say on which of them they run.
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.lab.plan import SHARED, SQUASHED
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.lab import Lab
     from kvmha.lab.plan import LabPlan
 
 UNITS = "/etc/systemd/system"
-SERVER_UNIT, CLIENT_UNIT = "kvmha-lab-exports.service", "kvmha-lab-mounts.service"
+SERVER_UNIT = "kvmha-lab-exports.service"
+CLIENT_UNIT = "kvmha-lab-mounts.service"
 
 EXPORTS = """\
 /export 10.77.0.0/24(ro,fsid=0,no_subtree_check)

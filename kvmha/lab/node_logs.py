@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.lab import uml
@@ -12,7 +13,6 @@ from kvmha.lab.node_base import read_node_base
 from kvmha.lab.plan import CONTAINER, VAGRANT, LabError
 from kvmha.tools.pacemaker import crm_mon
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.lab import Lab
@@ -24,9 +24,16 @@ READ_JOURNAL = """\
 mount --bind "$1" "$2/mnt" && exec chroot "$2" journalctl --directory=/mnt --output=short-precise --no-pager > "$3"
 """
 
-FILES = ("var/log/pacemaker/pacemaker.log", "var/log/corosync/corosync.log", "var/log/cluster/corosync.log",
-         "var/log/pcsd/pcsd.log", "etc/corosync/corosync.conf", "var/lib/pacemaker/cib/cib.xml",
-         "root/kvmha-cluster/cluster.yaml", "root/kvmha-cluster/pcs.log")  # fmt: skip
+FILES = (
+    "var/log/pacemaker/pacemaker.log",
+    "var/log/corosync/corosync.log",
+    "var/log/cluster/corosync.log",
+    "var/log/pcsd/pcsd.log",
+    "etc/corosync/corosync.conf",
+    "var/lib/pacemaker/cib/cib.xml",
+    "root/kvmha-cluster/cluster.yaml",
+    "root/kvmha-cluster/pcs.log",
+)
 FOLDERS = ("var/log/libvirt/qemu",)
 NODE_FILES = ("console.log", "journal.txt", "bmc/chassis.log", "bmc/chassis.err", "bmc/ipmi_sim.log", "bmc/redfish.log")
 """Of the node's folder on the machine: what its system said on its console, and its BMC."""

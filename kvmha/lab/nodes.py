@@ -11,12 +11,12 @@ whoever fences waits for the answer.
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.host import SIGKILL, CommandError, CommandTimeout
 from kvmha.lab import container, network
 from kvmha.lab.plan import CONTAINER, MARK, VAGRANT
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -138,7 +138,8 @@ def enter_argv(plan: LabPlan, node: NodePlan, pid: int, argv: tuple[str, ...]) -
 def wait_booted(host: Host, plan: LabPlan, node: NodePlan, *, timeout: float) -> None:
     """Wait until the node's systemd has started all that it starts at boot, well or not. Raises CommandError."""
     deadline = host.now() + timeout
-    last_seen, answer = host.now(), "it never started"
+    last_seen = host.now()
+    answer = "it never started"
     while host.now() < deadline:
         pid = leader(host, plan, node)
         if pid is not None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandFailed
 from kvmha.lab import container, nfs, uml, vagrant
@@ -15,7 +16,6 @@ from kvmha.lab.image import isolated_argv
 from kvmha.lab.kvmha_package import with_agents
 from kvmha.lab.plan import LINKS, UML, LabError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.guest import GuestFiles

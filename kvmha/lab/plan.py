@@ -7,20 +7,24 @@ writes and the last one that it removes: with it, whatever was made can be found
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     pass
 
 SUITES = ("bookworm", "trixie")
-CONTAINER, UML, VAGRANT = "container", "uml", "vagrant"
+CONTAINER = "container"
+UML = "uml"
+VAGRANT = "vagrant"
 KERNELS = (CONTAINER, UML, VAGRANT)
-DISK, DISKLESS = "disk", "diskless"
+DISK = "disk"
+DISKLESS = "diskless"
 SBD = ("", DISK, DISKLESS)
-REDFISH_FIRST, STRIPS_ALONE = "redfish", "strips"
+REDFISH_FIRST = "redfish"
+STRIPS_ALONE = "strips"
 RACKS = ("", REDFISH_FIRST, STRIPS_ALONE)
 STRIPS = {"a": "10.77.9.31", "b": "10.77.9.32"}
 OUTLETS = (1, 2, 3, 4)
@@ -38,8 +42,9 @@ QUORUM_NUMBER = 9
 
 NFS_SERVER = "nfs"
 NFS_NUMBER = 8
-SHARED, SQUASHED = "/srv/shared", "/srv/squashed"
-"""The NFS server, what its addresses end with beside 10, and where the nodes have its exports."""
+# The NFS server, what its addresses end with beside 10, and where the nodes have its exports.
+SHARED = "/srv/shared"
+SQUASHED = "/srv/squashed"
 
 DOMAIN = "lab.example"
 
@@ -178,10 +183,19 @@ def name_error(name: str) -> str | None:
 
 
 def make_plan(
-    name: str, *, nodes: int = 3, suite: str = "bookworm", kernel: str = CONTAINER, sbd: str = "",
-    quorum_device: bool = False, nfs: bool = False, short_names: bool = False, state: str | None = None,
-    drbd_modules: str = "", rack: str = "",
-) -> LabPlan:  # fmt: skip
+    name: str,
+    *,
+    nodes: int = 3,
+    suite: str = "bookworm",
+    kernel: str = CONTAINER,
+    sbd: str = "",
+    quorum_device: bool = False,
+    nfs: bool = False,
+    short_names: bool = False,
+    state: str | None = None,
+    drbd_modules: str = "",
+    rack: str = "",
+) -> LabPlan:
     """Return the plan of a lab. Raises LabError for a name, a size, a suite, a kernel or sbd that no lab can have."""
     reason = name_error(name)
     if reason:
@@ -208,8 +222,9 @@ def make_plan(
         raise LabError(f"--sbd: needs --kernel {VAGRANT}")
     if sbd == DISKLESS and nodes == min(SIZES) and not quorum_device:
         raise LabError(
-        f"--sbd: without a disk, neither of two nodes is reset when they lose each other (use --sbd {DISK}, "
-        "--quorum-device or --nodes 3)")  # fmt: skip
+            f"--sbd: without a disk, neither of two nodes is reset when they lose each other (use --sbd {DISK}, "
+            "--quorum-device or --nodes 3)"
+        )
     guests = MOST_GUESTS if kernel == CONTAINER else REPLICATED_GUESTS
     folder = f"{state or state_folder()}/{name}"
     node_plans = tuple(_node(name, number, folder) for number in range(1, nodes + 1))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.lab import mains, network, nodes
 from kvmha.lab.lock import Lock
 from kvmha.lab.node_base import read_node_base
 from kvmha.lab.plan import STRIPS
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.plan import LabPlan, NodePlan
@@ -42,8 +43,9 @@ def set_mains(host: Host, plan: LabPlan, node: NodePlan, *, is_on: bool) -> None
     """Pull the cables of a node in a rack, or plug them in and switch its outlets on; the node is not switched yet."""
     with _lock(host, node):
         mains.set_unplugged(host, node, is_unplugged=not is_on)
-        for strip in STRIPS if is_on else ():
-            mains.set_outlet(host, plan, strip, node.number, is_on=True)
+        if is_on:
+            for strip in STRIPS:
+                mains.set_outlet(host, plan, strip, node.number, is_on=True)
         network.set_controller(host, plan, node, is_there=is_on)
 
 

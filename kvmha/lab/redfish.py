@@ -5,10 +5,11 @@ Like most real ones it asks for a password, and has a certificate that it has si
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.lab import emulators
 from kvmha.lab.plan import BMC_PASSWORD, BMC_USER, cache_folder
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.plan import LabPlan, NodePlan

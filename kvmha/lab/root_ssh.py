@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.lab.image import Progress
     from kvmha.lab.lab import Lab

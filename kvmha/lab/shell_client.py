@@ -69,7 +69,8 @@ def carry(line: _socket.socket, first: bytes) -> int:
     Neither side may wait for the other to read, or both would: what cannot be sent now is kept, and little of it.
     """
     line.setblocking(False)
-    outgoing, incoming = bytearray(first), bytearray()
+    outgoing = bytearray(first)
+    incoming = bytearray()
     is_open = True
     while True:
         poll = select.poll()
@@ -115,7 +116,8 @@ RESIZED: list[bytes] = []
 
 def resized() -> bytes:
     """Return the frames that tell of another size of our terminal since the last call."""
-    frames, RESIZED[:] = b"".join(RESIZED), []
+    frames = b"".join(RESIZED)
+    RESIZED[:] = []
     return frames
 
 

@@ -28,7 +28,8 @@ HEAD = struct.Struct("!cI")
 LARGEST = 64 * 1024
 BACKLOG = 4 * LARGEST
 """Bytes kept for a command that does not read; its client has to wait while there are more."""
-SIGHUP, SIGKILL = 1, 9
+SIGHUP = 1
+SIGKILL = 9
 IGNORED = (13, 25)
 """SIGPIPE and SIGXFSZ; the module signal would load enum."""
 
@@ -90,7 +91,8 @@ class Command:
     """A command with pipes, or with a terminal: its process, and our ends of what it reads and writes."""
 
     def __init__(self, request: dict[bytes, bytes]) -> None:
-        argv, variables = _list(request[b"a"]), _list(request.get(b"v", b""))
+        argv = _list(request[b"a"])
+        variables = _list(request.get(b"v", b""))
         environment = dict(pair.split(b"=", 1) for pair in variables if b"=" in pair)
         program = _find(argv[0], environment.get(b"PATH", b"/usr/sbin:/usr/bin:/sbin:/bin"))
         self.is_terminal = b"t" in request
@@ -288,7 +290,9 @@ def _find(name: bytes, path: bytes) -> bytes:
 
 
 def _pipes() -> tuple[int, dict[int, bytes], list[tuple[object, ...]], list[int]]:
-    (in_read, in_write), (out_read, out_write), (err_read, err_write) = os.pipe(), os.pipe(), os.pipe()
+    (in_read, in_write) = os.pipe()
+    (out_read, out_write) = os.pipe()
+    (err_read, err_write) = os.pipe()
     actions: list[tuple[object, ...]] = []
     actions += [(os.POSIX_SPAWN_DUP2, fd, number) for number, fd in enumerate((in_read, out_write, err_write))]
     return in_write, {out_read: b"o", err_read: b"e"}, actions, [in_read, out_write, err_write]

@@ -15,8 +15,10 @@ from kvmha.lab.plan import OUTLETS, LabError, LabPlan
 from kvmha.stored_json import from_plain
 
 TABLE = ".1.3.6.1.4.1.318.1.1.4.4.2.1"
-CONTROL, NAME = f"{TABLE}.3", f"{TABLE}.4"
-ON, OFF = "1", "2"
+CONTROL = f"{TABLE}.3"
+NAME = f"{TABLE}.4"
+ON = "1"
+OFF = "2"
 
 
 class Outlets:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.lab import emulators
 from kvmha.lab.plan import COMMUNITY, STRIPS
 from kvmha.lab.strip_outlets import TABLE
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.plan import LabPlan

@@ -16,6 +16,7 @@ import re
 import stat
 import sys
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.lab import initramfs, network, shell_client, shell_service, xstate
 from kvmha.lab.guest import domain_xml
@@ -23,7 +24,6 @@ from kvmha.lab.plan import LabError
 from kvmha.policy.units import MIB
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.image import Image
@@ -38,10 +38,11 @@ DATA_MIB = 256
 GUEST_DISK = "/dev/drbd0"
 """What the guest has as its disk, replicated by DRBD on the data disks."""
 
-GUEST_MEMORY_MIB, GUEST_CODE_MIB = 128, 32
-"""A guest's memory, and QEMU's for translated code. Each page that a process of such a kernel touches may be a mapping
-of a process of the machine, which has 65530 of them (vm.max_map_count). Whoever needs more is killed, as was a QEMU
-with 256 MiB while it read all of its guest's memory for a move."""
+# A guest's memory, and QEMU's for translated code. Each page that a process of such a kernel touches may be a mapping
+# of a process of the machine, which has 65530 of them (vm.max_map_count). Whoever needs more is killed, as was a QEMU
+# with 256 MiB while it read all of its guest's memory for a move.
+GUEST_MEMORY_MIB = 128
+GUEST_CODE_MIB = 32
 
 UEFI_MEMORY_MIB = 216
 """With 192, the firmware cannot always load the guest's kernel and initramfs."""
@@ -61,9 +62,16 @@ OOMScoreAdjust=-1000
 TasksMax=infinity
 """
 
-MASKED = ("pcsd.service", "pcsd-ruby.service", "systemd-logind.service",
-          "systemd-update-utmp-runlevel.service", "systemd-binfmt.service",
-          "ldconfig.service", "systemd-hwdb-update.service", "systemd-journal-catalog-update.service")  # fmt: skip
+MASKED = (
+    "pcsd.service",
+    "pcsd-ruby.service",
+    "systemd-logind.service",
+    "systemd-update-utmp-runlevel.service",
+    "systemd-binfmt.service",
+    "ldconfig.service",
+    "systemd-hwdb-update.service",
+    "systemd-journal-catalog-update.service",
+)
 """What takes seconds to start on such a kernel and serves nobody here."""
 
 FILES = {"/etc/libvirt/qemu.conf": 'capability_filters = ["cpu-unavailable-features"]\n'}
@@ -175,17 +183,31 @@ def start(host: Host, plan: LabPlan, node: NodePlan, base: NodeBase, *, env: dic
     _write(f"{node.folder}/initrd", _make_initrd(plan, node, base))
     host.write(f"{node.folder}/start", START, mode=0o755)
     xstate.build_library(host, f"{node.folder}/xstate.so")
-    # fmt: off
     host.start(
-        "taskset", "--cpu-list", str(choose_processor(plan, node, sorted(os.sched_getaffinity(0)))),
-        "unshare", "--mount", "--propagation", "slave",
-        "sh", "-c", BOOT, "kvmha-lab-node",
-        f"{node.folder}/root", node.folder, node.netns, network.netns_path(plan.netns),
-        str((MEMORY_MIB + 64) * MIB), base.kernel, base.layers[-1], str(len(base.layers)), *base.layers,
+        "taskset",
+        "--cpu-list",
+        str(choose_processor(plan, node, sorted(os.sched_getaffinity(0)))),
+        "unshare",
+        "--mount",
+        "--propagation",
+        "slave",
+        "sh",
+        "-c",
+        BOOT,
+        "kvmha-lab-node",
+        f"{node.folder}/root",
+        node.folder,
+        node.netns,
+        network.netns_path(plan.netns),
+        str((MEMORY_MIB + 64) * MIB),
+        base.kernel,
+        base.layers[-1],
+        str(len(base.layers)),
+        *base.layers,
         *kernel_arguments(node),
-        log=f"{node.folder}/console.log", env=env,
+        log=f"{node.folder}/console.log",
+        env=env,
     )
-    # fmt: on
 
 
 def choose_processor(plan: LabPlan, node: NodePlan, processors: list[int]) -> int:
@@ -200,11 +222,17 @@ def choose_processor(plan: LabPlan, node: NodePlan, processors: list[int]) -> in
 
 def kernel_arguments(node: NodePlan) -> tuple[str, ...]:
     """Return the command line of a node's kernel."""
-    # fmt: off
     return (
         # The hostfs of Linux 6.12 finds nothing below a relative path.
-        f"mem={MEMORY_MIB}M", f"umid={node.name}", "uml_dir=memory/", "hostfs=/mnt", "initrd=initrd",
-        "ubd0=disk.img", "ubd1=data.img", "con=null", "con0=null,fd:1",
+        f"mem={MEMORY_MIB}M",
+        f"umid={node.name}",
+        "uml_dir=memory/",
+        "hostfs=/mnt",
+        "initrd=initrd",
+        "ubd0=disk.img",
+        "ubd1=data.img",
+        "con=null",
+        "con0=null,fd:1",
         *(
             # Without gro=1 the interface drops segmented frames, and DRBD resynchronizes at 180 KB/s.
             f"vec{index}:transport=tap,ifname={port},depth=64,gro=1,mac={network.mac_of_cable(index, node)}"
@@ -214,9 +242,9 @@ def kernel_arguments(node: NodePlan) -> tuple[str, ...]:
         "security=apparmor",
         # udev would work through 512 terminals at each boot, and LVM waits for udev.
         "pty.legacy_count=0",
-        "systemd.show_status=auto", *(f"systemd.mask={unit}" for unit in MASKED),
+        "systemd.show_status=auto",
+        *(f"systemd.mask={unit}" for unit in MASKED),
     )
-    # fmt: on
 
 
 def uml_error(host: Host, image: Image) -> str | None:
@@ -264,9 +292,14 @@ def install_drbd_modules(image: Image, source: str, layer: str) -> None:
 def guest_xml(guest: GuestPlan, *, suite: str) -> str:
     """Return the libvirt domain of a guest in such nodes, with its disk on DRBD or NFS; there is no KVM in them."""
     return domain_xml(
-        guest, suite=suite, kvm=False, disk=guest.image or GUEST_DISK, memory_mib=guest_memory_mib(guest),
-        code_mib=GUEST_CODE_MIB, is_shared=True,
-    )  # fmt: skip
+        guest,
+        suite=suite,
+        kvm=False,
+        disk=guest.image or GUEST_DISK,
+        memory_mib=guest_memory_mib(guest),
+        code_mib=GUEST_CODE_MIB,
+        is_shared=True,
+    )
 
 
 def guest_memory_mib(guest: GuestPlan) -> int:
@@ -286,12 +319,17 @@ def install_shell_service(host: Host, folder: str, interface: str) -> None:
 
 def enter_argv(plan: LabPlan, node: NodePlan, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that runs a command in a node."""
-    # fmt: off
     return (
-        "nsenter", f"--net={network.netns_path(plan.netns)}", "--",
-        sys.executable, "-IS", os.path.abspath(shell_client.__file__), node.management, str(shell_service.PORT), *argv,
+        "nsenter",
+        f"--net={network.netns_path(plan.netns)}",
+        "--",
+        sys.executable,
+        "-IS",
+        os.path.abspath(shell_client.__file__),
+        node.management,
+        str(shell_service.PORT),
+        *argv,
     )
-    # fmt: on
 
 
 def qemu_processes(host: Host, plan: LabPlan, node: NodePlan) -> list[tuple[str, ...]]:
@@ -316,7 +354,8 @@ def copy_out(host: Host, node: NodePlan, paths: tuple[str, ...], folder: str) ->
 
 def _make_disks(host: Host, node: NodePlan) -> None:
     """Make a node's two disks unless they are there: sparse files, the first with an empty file system."""
-    disk, data = f"{node.folder}/disk.img", f"{node.folder}/data.img"
+    disk = f"{node.folder}/disk.img"
+    data = f"{node.folder}/data.img"
     if not host.exists(data):
         _allocate(data, DATA_MIB)
     if not host.exists(disk):

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.lab.plan import LabError
 from kvmha.tools.pacemaker import first_cib
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha import data_files
 from kvmha.host import CommandTimeout
@@ -16,7 +17,6 @@ from kvmha.lab import command_output, lab_libvirt, network
 from kvmha.lab.lock import Lock
 from kvmha.lab.plan import MACHINE_PREFIX, MARK, QUORUM_DEVICE, LabError, cache_folder, state_folder
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -31,7 +31,8 @@ MANAGEMENT = "eth3"
 MEMORY_MIB = 1280
 DISK_SPACE = 2 * 1024**3
 """What the disk of a machine may grow to beside that of the box, which is there once for all of them; bytes."""
-DATA_MIB, SBD_MIB = 256, 16
+DATA_MIB = 256
+SBD_MIB = 16
 DATA_DISK = "/dev/vdb"
 SBD_DISK = "/dev/vdc"
 
@@ -112,7 +113,7 @@ def disk_path(node: NodePlan) -> str:
 def missing_machines_error(host: Host, plan: LabPlan) -> str | None:
     """Tell that machines of a lab are gone from its libvirt, as by hand, or return None."""
     existing = lab_libvirt.virsh(host, plan, "list", "--all", "--name").out.split()
-    wanted = [node.name for node in plan.nodes] + [QUORUM_DEVICE] * plan.quorum_device
+    wanted = [node.name for node in plan.nodes] + ([QUORUM_DEVICE] if plan.quorum_device else [])
     gone = [name for name in wanted if f"{MACHINE_PREFIX}{name}" not in existing]
     if not gone:
         return None
@@ -136,11 +137,20 @@ def make_machines(host: Host, plan: LabPlan, box: VagrantBox, *, kvm: bool, prog
     _make_disks(host, plan)
     # YAML takes JSON as it is.
     settings = {
-        "nodes": len(plan.nodes), "quorum_device": plan.quorum_device, "suite": plan.suite, "box": box.name,
-        "driver": "kvm" if kvm else "qemu", "memory": MEMORY_MIB, "site": f"{plan.folder}/site",
-        "prefix": MACHINE_PREFIX, "uri": lab_libvirt.uri(plan), "pool": f"{lab_libvirt.folder(plan)}/images",
-        "consoles": plan.folder, "networks": "given", "boot_timeout": int(MAX_UP_S),
-    }  # fmt: skip
+        "nodes": len(plan.nodes),
+        "quorum_device": plan.quorum_device,
+        "suite": plan.suite,
+        "box": box.name,
+        "driver": "kvm" if kvm else "qemu",
+        "memory": MEMORY_MIB,
+        "site": f"{plan.folder}/site",
+        "prefix": MACHINE_PREFIX,
+        "uri": lab_libvirt.uri(plan),
+        "pool": f"{lab_libvirt.folder(plan)}/images",
+        "consoles": plan.folder,
+        "networks": "given",
+        "boot_timeout": int(MAX_UP_S),
+    }
     host.write(_settings_file(plan), json.dumps(settings, indent=1))
     run_vagrant(host, plan, "up", "--provider=libvirt", progress=progress)
 
@@ -158,9 +168,13 @@ def run_vagrant(host: Host, plan: LabPlan, *words: str, progress: Progress, phas
     log = _log_lines(host, f"{plan.folder}/vagrant.log", each)
     try:
         code = command_output.run_by_line(
-            host, *argv(plan, *words), on_line=log, timeout_s=CHECK_INTERVAL_S, env=environment(plan),
+            host,
+            *argv(plan, *words),
+            on_line=log,
+            timeout_s=CHECK_INTERVAL_S,
+            env=environment(plan),
             is_alive=_make_alive_check(host, plan),
-        )  # fmt: skip
+        )
     except (LabError, CommandTimeout) as error:
         raise LabError(f"vagrant {words[0]} failed: {error} (log: {_save_logs(host, plan)})") from None
     if code != 0:
@@ -177,7 +191,8 @@ def _make_alive_check(host: Host, plan: LabPlan) -> Callable[[], bool]:
 
     def is_alive() -> bool:
         nonlocal size, last_output
-        now, before = host.now(), size
+        now = host.now()
+        before = size
         size = sum(os.path.getsize(path) for path in paths if os.path.exists(path))
         if size != before:
             last_output = now

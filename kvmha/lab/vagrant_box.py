@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha import data_files
 from kvmha.host import CommandTimeout
@@ -17,7 +18,6 @@ from kvmha.lab.plan import LabError, cache_folder
 from kvmha.policy.units import GIB
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.image import Progress
@@ -62,7 +62,8 @@ def _build_box(host: Host, box: VagrantBox, progress: Progress) -> None:
     reason = disk_space_error(box.folder, BOX_SPACE)
     if reason:
         raise LabError(f"{reason}; free some space, or set another folder in KVMHA_LAB_CACHE")
-    draft, log = f"{cache_folder()}/building-box-{box.suite}", f"{cache_folder()}/box-{box.suite}.log"
+    draft = f"{cache_folder()}/building-box-{box.suite}"
+    log = f"{cache_folder()}/box-{box.suite}.log"
     shutil.rmtree(draft, ignore_errors=True)
     files = f"{draft}/files"
     try:

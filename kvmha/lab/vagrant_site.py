@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 import shutil
 import tarfile
+from typing import TYPE_CHECKING
 
 from kvmha.lab import guest, image, image_packages, kvmha_package, network, overlay, vagrant
 from kvmha.lab.cluster_setup import describe_cluster, quorum_address
 from kvmha.lab.plan import DISK, QUORUM_DEVICE, VAGRANT, make_plan
 from kvmha.lab.uml_cluster_setup import DISK_UNIT, UNIT
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.image import Progress
@@ -36,19 +36,23 @@ MulticastSnooping=no
 """
 
 FILES = "files"
-LIBRARY, BYTE_CODE = "/usr/lib/python3/dist-packages/kvmha", "__pycache__"
+LIBRARY = "/usr/lib/python3/dist-packages/kvmha"
+BYTE_CODE = "__pycache__"
 
 SSH_CONFIG = "StrictHostKeyChecking yes\nConnectTimeout 20\n"
 
 
-def make_site(
-    host: Host, folder: str, *, nodes: int, suite: str, quorum_device: bool, progress: Progress
-) -> None:  # fmt: skip
+def make_site(host: Host, folder: str, *, nodes: int, suite: str, quorum_device: bool, progress: Progress) -> None:
     """Write the site for machines that are made by hand, without a lab and so without BMCs. Raises LabError."""
     plan = make_plan(
-        "site", nodes=nodes, suite=suite, kernel=VAGRANT, sbd=DISK, quorum_device=quorum_device,
+        "site",
+        nodes=nodes,
+        suite=suite,
+        kernel=VAGRANT,
+        sbd=DISK,
+        quorum_device=quorum_device,
         state=os.path.abspath(folder),
-    )  # fmt: skip
+    )
     deb = kvmha_package.find_package(None)
     built = image.ensure_image(host, suite, progress)
     kit = guest.ensure_guest_files(host, built, progress)
@@ -122,7 +126,8 @@ def render_networkd(node: NodePlan) -> dict[str, str]:
 def _make_ssh_keys(host: Host, root: str) -> None:
     """Make the key by which root of one machine reaches root of the others, and the one by which all are known."""
     folder = f"{root}/root/.ssh"
-    own, host_key = f"{folder}/id_ed25519", f"{root}/etc/ssh/ssh_host_ed25519_key"
+    own = f"{folder}/id_ed25519"
+    host_key = f"{root}/etc/ssh/ssh_host_ed25519_key"
     for path in (own, host_key):
         os.makedirs(os.path.dirname(path), exist_ok=True)
         host.run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "kvmha-lab", "-f", path, timeout=20.0)

@@ -8,7 +8,8 @@ library adds what is missing: the state as the process has it, in which no node'
 
 from __future__ import annotations
 
-TYPE_CHECKING = False
+from typing import TYPE_CHECKING
+
 if TYPE_CHECKING:
     from kvmha.host import Host
 

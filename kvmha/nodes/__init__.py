@@ -24,7 +24,8 @@ def own_name(host: Host, nodes: Iterable[str] = ()) -> str:
 
     ``nodes`` are the names of all nodes, where the caller has them; corosync.conf may be missing, or have no names.
     """
-    name, names = host.name(), tuple(nodes)
+    name = host.name()
+    names = tuple(nodes)
     if name in names:
         return name
     named = next((node for node in names if is_same_node(node, name)), "")
@@ -42,7 +43,8 @@ def find_own_section(host: Host) -> corosync_conf.Section | None:
 
     Raises OSError, CorosyncConfError.
     """
-    sections, name = corosync_conf.read(host).section("nodelist").all("node"), host.name()
+    sections = corosync_conf.read(host).section("nodelist").all("node")
+    name = host.name()
     named = [section for section in sections if _name_of(section) == name]
     named += [section for section in sections if is_same_node(_name_of(section), name)]
     # Debian's package comes with a cluster of one node at 127.0.0.1, which every host has.

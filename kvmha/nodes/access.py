@@ -52,7 +52,8 @@ class NodeAccess:
 
     def __init__(self, host: Host, here: str = "", *, is_shared: bool = True) -> None:
         """Who cuts the power of nodes shares no connection: a new one tells sooner that a node is off."""
-        self.host, self._is_shared = host, is_shared
+        self.host = host
+        self._is_shared = is_shared
         self.here = here or own_name(host)
 
     def argv(self, node: str, *words: str) -> tuple[str, ...]:
@@ -136,16 +137,22 @@ class RemoteHost(Host):
     """Another node, for functions that only run commands: its files are still those of this node."""
 
     def __init__(self, access: NodeAccess, node: str) -> None:
-        self._access, self._node = access, node
+        self._access = access
+        self._node = node
 
     def make_private_folder(self, path: str) -> bool:
         """Make none there."""
         return False
 
     def run(
-        self, *command: str, timeout: float, ok: tuple[int, ...] | None = (0,), given: str = "",
-        env: dict[str, str] | None = None, on_output: Callable[[bytes], object] | None = None,
-    ) -> Completed:  # fmt: skip
+        self,
+        *command: str,
+        timeout: float,
+        ok: tuple[int, ...] | None = (0,),
+        given: str = "",
+        env: dict[str, str] | None = None,
+        on_output: Callable[[bytes], object] | None = None,
+    ) -> Completed:
         """Run a command there. Raises what ``Host.run`` raises; CommandFailed also if the node cannot be reached."""
         variables = (f"{name}={value}" for name, value in {"LC_ALL": "C", **(env or {})}.items())
         more = {"on_output": on_output} if on_output else {}

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import CommandError
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.record import Record
 from kvmha.tools.systemd import cluster_log
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from contextlib import AbstractContextManager
@@ -100,9 +100,13 @@ def is_held_on(access: NodeAccess, node: str, path: str) -> bool:
 
 @contextlib.contextmanager
 def hold_when_free(
-    host: Host, hold_now: Callable[[], AbstractContextManager[None]], timeout: float, say: Callable[[str], object], *,
+    host: Host,
+    hold_now: Callable[[], AbstractContextManager[None]],
+    timeout: float,
+    say: Callable[[str], object],
+    *,
     meanwhile: Callable[[], None] = lambda: None,
-) -> Iterator[None]:  # fmt: skip
+) -> Iterator[None]:
     """Enter a context that raises HeldError while another command has it; after the timeout that error is raised."""
     refusal = None
     with contextlib.ExitStack() as stack:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import os
 import select
+from typing import TYPE_CHECKING
 
 from kvmha.nodes.access import NodeAccess
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

@@ -144,9 +144,13 @@ def _report_for(cls: type[Agent], env: OcfEnv, seconds: float | None = None) -> 
     from kvmha.ocf.report import Report
 
     return Report(
-        agent=cls.name, instance=env.instance, prefix=env.exit_reason_prefix, action=env.action,
-        target=env.migrate_target or env.migrate_source, seconds=seconds,
-    )  # fmt: skip
+        agent=cls.name,
+        instance=env.instance,
+        prefix=env.exit_reason_prefix,
+        action=env.action,
+        target=env.migrate_target or env.migrate_source,
+        seconds=seconds,
+    )
 
 
 def _exit_code_of(error: Exception, env: OcfEnv) -> int:

@@ -6,6 +6,8 @@ Three times go side by side: at the best, as usual, and the longest that the tim
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST, PRIMARY, REPLICA
 from kvmha.policy.scheduler_plan import FENCE
@@ -13,7 +15,6 @@ from kvmha.policy.timing import TimeRange, exact_time
 from kvmha.policy.timing.recovery import START_USUAL_S
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -28,10 +29,17 @@ BRIEF_S = 0.1
 """A monitor or a notification, of which the scheduler waits for the first only."""
 
 USUAL_S = {
-    (GUEST, "start"): START_USUAL_S, (GUEST, "stop"): 15.0, (ADDRESS, "start"): 0.4, (ADDRESS, "stop"): 0.2,
-    (REPLICA, "start"): 3.0, (REPLICA, "stop"): 1.0, (PRIMARY, "start"): 1.0, (PRIMARY, "stop"): 0.5,
-    (FENCING, "start"): 1.0, (FENCING, "stop"): 0.1,
-}  # fmt: skip
+    (GUEST, "start"): START_USUAL_S,
+    (GUEST, "stop"): 15.0,
+    (ADDRESS, "start"): 0.4,
+    (ADDRESS, "stop"): 0.2,
+    (REPLICA, "start"): 3.0,
+    (REPLICA, "stop"): 1.0,
+    (PRIMARY, "start"): 1.0,
+    (PRIMARY, "stop"): 0.5,
+    (FENCING, "start"): 1.0,
+    (FENCING, "stop"): 0.1,
+}
 """What an action takes where the cluster's history does not tell: about, on an idle node."""
 
 OTHER_S = 1.0
@@ -204,9 +212,13 @@ def _fencing_times(fencing: PredictedFencing | None, begin: TimeRange) -> tuple[
 
 
 ACTION_NAMES = {
-    "start": "start", "stop": "stop", "promote": "promote", "demote": "demote", "migrate_to": "move away",
+    "start": "start",
+    "stop": "stop",
+    "promote": "promote",
+    "demote": "demote",
+    "migrate_to": "move away",
     "migrate_from": "arrive",
-}  # fmt: skip
+}
 
 
 def _action_moments(

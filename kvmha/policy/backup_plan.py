@@ -6,13 +6,14 @@ or being emptied.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import backup_records, units
 from kvmha.policy.backup_records import BackupRecord, UpkeepRecord
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -103,7 +104,8 @@ class ClusterBackups(Record):
         """Return the same with the last backups that the repository has, whatever the cluster was told of them."""
         backups = {}
         for guest in {*self.backups, *stored}:
-            known, found = self.backups.get(guest, BackupRecord()), stored.get(guest, BackupRecord())
+            known = self.backups.get(guest, BackupRecord())
+            found = stored.get(guest, BackupRecord())
             backups[guest] = known.replace(at=found.at, id=found.id, is_frozen=found.is_frozen)
         return self.replace(backups=backups)
 
@@ -184,7 +186,8 @@ def _find_last(record: BackupRecord, now: float) -> BackupRecord | None:
 
 def next_time(known: ClusterBackups, guest: str, *, now: float, utc_offset_s: int) -> float:
     """Return when the next backup of a guest may begin, wherever it runs: now, or later."""
-    every_s, window = known.settings.of_guest(guest).every_s, known.settings.window
+    every_s = known.settings.of_guest(guest).every_s
+    window = known.settings.window
     record = known.backups.get(guest, BackupRecord())
     last = _find_last(record, now)
     next_at = now if last is None else next_slot(last.at, every_s, window, utc_offset_s)
@@ -221,9 +224,10 @@ def choose_due(snapshot: ClusterSnapshot, node: str, *, now: float, utc_offset_s
     """Return the guests that a node backs up now: first those without a backup, then the oldest, ties by name."""
     states = judge_backups(snapshot, now=now, utc_offset_s=utc_offset_s)
     due = [
-        state for state in states
+        state
+        for state in states
         if state.node == node and state.running_since is None and state.next_at is not None and state.next_at <= now
-    ]  # fmt: skip
+    ]
     return tuple(state.guest for state in sorted(due, key=lambda each: (-(each.age_s or float("inf")), each.guest)))
 
 
@@ -248,7 +252,8 @@ def choose_proofs(
         return ()
     due: list[tuple[float, str]] = []
     for guest in guests:
-        last, proof = _find_last(known.backups.get(guest, BackupRecord()), now), known.proofs.get(guest)
+        last = _find_last(known.backups.get(guest, BackupRecord()), now)
+        proof = known.proofs.get(guest)
         if last is None or not known.settings.of_guest(guest).every_s:
             continue
         if proof is None or not backup_records.is_past(proof.at, now):
@@ -262,10 +267,11 @@ def running_backups(snapshot: ClusterSnapshot) -> dict[str, dict[str, float]]:
     """Return by guest and node since when a backup is being made: online nodes say so in a transient attribute."""
     running: dict[str, dict[str, float]] = {}
     for node in snapshot.nodes:
-        for name, value in node.attributes.items() if node.is_online else ():
-            if name.startswith(backup_records.RUNNING):
-                since = float(value) if value.isascii() and value.isdecimal() else 0.0
-                running.setdefault(name[len(backup_records.RUNNING) :], {})[node.name] = since
+        if node.is_online:
+            for name, value in node.attributes.items():
+                if name.startswith(backup_records.RUNNING):
+                    since = float(value) if value.isascii() and value.isdecimal() else 0.0
+                    running.setdefault(name[len(backup_records.RUNNING) :], {})[node.name] = since
     return running
 
 
@@ -298,7 +304,8 @@ def next_opening(at: float, window: str, utc_offset_s: int) -> float:
     span = parse_window(window)
     if span is None:
         return at
-    first_s, length_s = span[0] * 60, ((span[1] - span[0]) % DAY_MIN) * 60
+    first_s = span[0] * 60
+    length_s = ((span[1] - span[0]) % DAY_MIN) * 60
     since_s = (at + utc_offset_s - first_s) % DAY_S
     return at if since_s < length_s else at + DAY_S - since_s
 

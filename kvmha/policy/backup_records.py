@@ -22,8 +22,9 @@ if TYPE_CHECKING:
 BLOCK = "kvmha-backups"
 """The block of the cluster's properties that has the records: one for each guest, which any node replaces alone."""
 
-BACKUP, PROOF = "kvmha-backup-", "kvmha-proof-"
-"""What their names begin with; the guest's name follows."""
+# What their names begin with; the guest's name follows.
+BACKUP = "kvmha-backup-"
+PROOF = "kvmha-proof-"
 
 UPKEEP = "kvmha-upkeep"
 """The name of the record of the repositories' maintenance, in the same block."""
@@ -36,9 +37,12 @@ VERSION = 1
 
 SAID_LIMIT = 160
 
-ANSWERS, BOOTED, UNKNOWN, FAILED = "answers", "booted", "unknown", "failed"
-"""What a proof found: the guest's service or agent answered; it started and no more can be seen; nothing either way;
-it did not start."""
+# What a proof found: the guest's service or agent answered; it started and no more can be seen; nothing either way;
+# it did not start.
+ANSWERS = "answers"
+BOOTED = "booted"
+UNKNOWN = "unknown"
+FAILED = "failed"
 
 
 class BackupRecord(Record):
@@ -142,7 +146,8 @@ def parse_upkeep(properties: Mapping[str, str]) -> UpkeepRecord:
 
 def parse_records(properties: Mapping[str, str]) -> tuple[dict[str, BackupRecord], dict[str, ProofRecord]]:
     """Return the last backups and the last proofs by guest, from the properties of the block."""
-    backups, proofs = {}, {}
+    backups = {}
+    proofs = {}
     for name, text in properties.items():
         if name.startswith(PROOF):
             proof = _parse(text, ProofRecord)

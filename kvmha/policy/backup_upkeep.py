@@ -6,23 +6,28 @@ nothing from a repository that is damaged.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import backup_plan, backup_records
 from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.fencing_proof import format_age
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.backup_plan import ClusterBackups
     from kvmha.policy.backup_records import UpkeepRecord
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
-COPY, PRUNE, PRUNE_OFFSITE = "copied_at", "pruned_at", "offsite_pruned_at"
-VERIFY, VERIFY_OFFSITE = "verified_at", "offsite_verified_at"
-"""The tasks, by the field of the record that has when each was done."""
+COPY = "copied_at"
+PRUNE = "pruned_at"
+PRUNE_OFFSITE = "offsite_pruned_at"
+# The tasks, by the field of the record that has when each was done.
+VERIFY = "verified_at"
+VERIFY_OFFSITE = "offsite_verified_at"
 
-REPOSITORY, OFFSITE = "repository", "offsite"
-"""The two repositories, as cluster.yaml calls them."""
+# The two repositories, as cluster.yaml calls them.
+REPOSITORY = "repository"
+OFFSITE = "offsite"
 
 PRUNE_S = VERIFY_S = 7 * DAY_S
 RETRY_S = 3600
@@ -61,7 +66,8 @@ def format_done(word: str, age_s: float | None) -> str:
 
 def judge_repositories(known: ClusterBackups, *, now: float) -> tuple[RepositoryState, ...]:
     """Return the state of the repository, and of the second one if there is one."""
-    done, settings = _without_future(known.upkeep, now), known.settings
+    done = _without_future(known.upkeep, now)
+    settings = known.settings
 
     def age(at: float) -> float | None:
         return max(now - at, 0.0) if at else None
@@ -70,16 +76,22 @@ def judge_repositories(known: ClusterBackups, *, now: float) -> tuple[Repository
         return (age(at or done.first_at) or 0.0) > 2 * interval_s
 
     first = RepositoryState(
-        name=REPOSITORY, address=settings.repository, verified_age_s=age(done.verified_at), damage=done.damage,
+        name=REPOSITORY,
+        address=settings.repository,
+        verified_age_s=age(done.verified_at),
+        damage=done.damage,
         is_verify_overdue=is_late(done.verified_at, VERIFY_S),
-    )  # fmt: skip
+    )
     second = RepositoryState(
-        name=OFFSITE, address=settings.offsite, verified_age_s=age(done.offsite_verified_at),
-        damage=done.offsite_damage, is_verify_overdue=is_late(done.offsite_verified_at, VERIFY_S),
+        name=OFFSITE,
+        address=settings.offsite,
+        verified_age_s=age(done.offsite_verified_at),
+        damage=done.offsite_damage,
+        is_verify_overdue=is_late(done.offsite_verified_at, VERIFY_S),
         copied_age_s=age(done.copied_at),
         is_copy_overdue=_last_stored_at(known, now) > done.copied_at
         and is_late(done.copied_at, max(settings.every_s, DAY_S)),
-    )  # fmt: skip
+    )
     return (first, second) if settings.offsite else (first,)
 
 
@@ -88,7 +100,9 @@ def list_due_tasks(known: ClusterBackups, *, now: float, utc_offset_s: int = 0) 
 
     The copy does not wait for the window, which backups may fill. The others wait for it for a day.
     """
-    done, settings, stored_at = _without_future(known.upkeep, now), known.settings, _last_stored_at(known, now)
+    done = _without_future(known.upkeep, now)
+    settings = known.settings
+    stored_at = _last_stored_at(known, now)
     if not stored_at or 0 <= now - known.upkeep.failed_at < RETRY_S:
         return ()
     is_open = backup_plan.next_opening(now, settings.window, utc_offset_s) <= now
@@ -106,9 +120,12 @@ def list_due_tasks(known: ClusterBackups, *, now: float, utc_offset_s: int = 0) 
         PRUNE: is_due(done.pruned_at, PRUNE_S) and not done.damage and REPOSITORY not in settings.append_only,
         VERIFY_OFFSITE: has_copies and is_due(done.offsite_verified_at, VERIFY_S),
         # While the first is damaged, the second may have the only whole backups.
-        PRUNE_OFFSITE: has_copies and is_offsite_next and not (done.damage or done.offsite_damage)
-        and is_due(done.offsite_pruned_at, PRUNE_S - DAY_S) and OFFSITE not in settings.append_only,
-    }  # fmt: skip
+        PRUNE_OFFSITE: has_copies
+        and is_offsite_next
+        and not (done.damage or done.offsite_damage)
+        and is_due(done.offsite_pruned_at, PRUNE_S - DAY_S)
+        and OFFSITE not in settings.append_only,
+    }
     return tuple(task for task in due if due[task])
 
 

@@ -6,20 +6,23 @@ until something else has moved or started it; nor for a week to a node that it l
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-HOME, PROCESSORS = "prefers", "processors"
-"""Why a guest is moved."""
+# Why a guest is moved.
+HOME = "prefers"
+PROCESSORS = "processors"
 
 DAY_S = 86400.0
 WEEK_S = 7 * DAY_S
 
-SHORT_PERCENT, CALM_PERCENT = 20.0, 5.0
-"""The wait from which a node is short of processors, and below which it may take a guest for that reason."""
+# The wait from which a node is short of processors, and below which it may take a guest for that reason.
+SHORT_PERCENT = 20.0
+CALM_PERCENT = 5.0
 
 MOST_USED = 0.8
 """The share of a target's processors that its guests may want after the move."""
@@ -102,7 +105,9 @@ def plan_home_moves(situation: Situation, loads: Mapping[str, NodeLoad]) -> tupl
     for guest in situation.guests:
         if guest.prefers not in ("", guest.node):
             percent = loads[guest.prefers].wait_percent if guest.prefers in loads else 0.0
-            crowded = f"guests wait there for processors {percent:.0f} % of the time" * (percent >= SHORT_PERCENT)
+            crowded = (
+                f"guests wait there for processors {percent:.0f} % of the time" if percent >= SHORT_PERCENT else ""
+            )
             plans.append(
                 (situation.move(guest, guest.prefers, HOME), situation.objection(guest, guest.prefers) or crowded)
             )

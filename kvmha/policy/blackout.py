@@ -5,9 +5,10 @@ Invariant: what was not observed is a problem, and never a pass.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 

@@ -5,18 +5,21 @@ The user's word counts first, then the source's, then what is on the disks. Wher
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.foreign_machine import ANY_DISK, SourceError, not_valid, with_boot_order, with_uefi
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.policy.foreign_machine import Machine
 
-BIOS, UEFI = "bios", "uefi"
+BIOS = "bios"
+UEFI = "uefi"
 
-NETWORK, NOTHING = "network", "none"
+NETWORK = "network"
+NOTHING = "none"
 
 CANNOT, MAY, SHOULD, CAN = range(4)
 
@@ -109,7 +112,8 @@ def choose_firmware(machine: Machine, contents: Mapping[str, DiskContent], wante
 def choose_boot(machine: Machine, contents: Mapping[str, DiskContent], wanted: str) -> tuple[Machine, BootChoice]:
     """Return a machine that boots; ``wanted`` is the value of boot=. Raises SourceError if none of its disks can."""
     refuse_unknown_boot(machine, wanted)
-    cards, cds = [card.key for card in machine.cards], [drive.key for drive in machine.drives if drive.is_cdrom]
+    cards = [card.key for card in machine.cards]
+    cds = [drive.key for drive in machine.drives if drive.is_cdrom]
     chances = {drive.key: _judge(machine, contents[drive.key]) for drive in machine.disks}
     order = [key for key in machine.boot_order if key in (*chances, *cards, *cds, ANY_DISK)]
     if wanted:
@@ -122,7 +126,7 @@ def choose_boot(machine: Machine, contents: Mapping[str, DiskContent], wanted: s
     if is_disk_wanted and any(chance.rank for chance in chances.values()):
         choice = _choose_disk(machine, chances, [key for key in order if key in chances])
         order.insert(at or 0, choice.value)
-        reason = choice.reason + f"; the network is tried before it, by {', '.join(ahead)}" * bool(ahead)
+        reason = choice.reason + (f"; the network is tried before it, by {', '.join(ahead)}" if ahead else "")
         return with_boot_order(machine, order), choice.replace(reason=reason)
     if ahead:
         return with_boot_order(machine, order), BootChoice(value=NETWORK, reason=f"{ahead[0]}, {machine.boot_reason}")
@@ -137,7 +141,7 @@ def choose_boot(machine: Machine, contents: Mapping[str, DiskContent], wanted: s
 
 def refuse_unknown_boot(machine: Machine, wanted: str) -> None:
     """Raise SourceError for a value of boot= that the machine has no device for."""
-    known = (*(drive.key for drive in machine.disks), *[NETWORK] * bool(machine.cards), NOTHING)
+    known = (*(drive.key for drive in machine.disks), *([NETWORK] if machine.cards else []), NOTHING)
     if wanted and wanted not in known:
         raise not_valid("boot", wanted, ", ".join(known))
 
@@ -155,7 +159,9 @@ def _choose_disk(machine: Machine, chances: Mapping[str, Chance], named: list[st
     key = next((key for key in named if key in able), None) or max(able, key=lambda key: chances[key].rank)
     if named[:1] == [key] or len(chances) == 1:
         reason = machine.boot_reason if named else "its only disk"
-        return BootChoice(value=key, reason=reason + f"; but it has {chances[key].reason}" * (chances[key].rank == MAY))
+        return BootChoice(
+            value=key, reason=reason + (f"; but it has {chances[key].reason}" if chances[key].rank == MAY else "")
+        )
     told = f"the source names {named[0]}, which has {chances[named[0]].reason}" if named else "the source names none"
     others = [other for other in able if other != key]
     found = f"{', '.join(others)} may boot too" if others else "no other disk can boot"
@@ -166,7 +172,8 @@ def _unbootable(machine: Machine, contents: Mapping[str, DiskContent], chances: 
     own, other = (UEFI, BIOS) if machine.is_uefi else (BIOS, UEFI)
     able = [key for key in chances if (contents[key].bios if machine.is_uefi else contents[key].uefi).rank]
     remedies = [f"add firmware={other}, with which {key} can boot" for key in able[:1]]
-    remedies += ["add boot=network if it boots from the network"] * bool(machine.cards)
+    if machine.cards:
+        remedies.append("add boot=network if it boots from the network")
     remedies.append(f"add boot={next(iter(chances))} or boot=none to import it all the same")
     found = "; ".join(f"{key} has {chance.reason}" for key, chance in chances.items())
     return SourceError(f"none of its disks can boot with {own.upper()}: {found} ({'; '.join(remedies)})")
@@ -176,7 +183,8 @@ def order_cards(machine: Machine, wanted: str) -> Machine:
     """Return a machine with its cards in the order of interfaces=, if that is given. Raises SourceError."""
     if not wanted:
         return machine
-    cards, keys = {card.key: card for card in machine.cards}, wanted.split(",")
+    cards = {card.key: card for card in machine.cards}
+    keys = wanted.split(",")
     if any(card.address for card in machine.cards):
         raise SourceError(
             "interfaces: the order cannot be changed, as they keep their PCI addresses (leave the field out)"

@@ -15,8 +15,9 @@ only a change away."""
 CONTROL = "control"
 """It starts, restarts or pauses the guest, or stores new settings in one transaction."""
 
-MIGRATE, DRAIN = "migrate", "drain"
-"""As CONTROL. A drain also excludes all other migrations: its standby would restart a guest on its way to the node."""
+# As CONTROL. A drain also excludes all other migrations: its standby would restart a guest on its way to the node.
+MIGRATE = "migrate"
+DRAIN = "drain"
 
 STOP = "stop"
 """It is never refused: each command has to survive a stop, as the cluster may make one at any time."""

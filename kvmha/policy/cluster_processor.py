@@ -42,8 +42,9 @@ LEVELS = {
 }
 """Proxmox's processors for hosts of any vendor: qemu64 with these features (its CPUConfig.pm)."""
 
-GENERIC, EMULATED_LEVEL = "qemu64", "x86-64-v2-AES"
-"""QEMU emulates the later levels slowly, and today's systems need this one."""
+# QEMU emulates the later levels slowly, and today's systems need this one.
+GENERIC = "qemu64"
+EMULATED_LEVEL = "x86-64-v2-AES"
 
 NAME = r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}"
 
@@ -180,7 +181,9 @@ def find_differences(cpu: Cpu, nodes: Mapping[str, NodeProcessor]) -> dict[str, 
                     {other.host_model.vendor} if named is None or cpu.vendor == other.host_model.vendor else set()
                 )
         is_unknown = cpu.model not in node.models and any(cpu.model in other.models for other in nodes.values())
-        first = [f"the vendor {vendor}" for vendor in sorted(vendors)] + [f"the model {cpu.model}"] * is_unknown
+        first = [f"the vendor {vendor}" for vendor in sorted(vendors)] + (
+            [f"the model {cpu.model}"] if is_unknown else []
+        )
         if first or lacks:
             differences[name] = (*first, *sorted(lacks))
     return differences

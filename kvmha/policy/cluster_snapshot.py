@@ -6,6 +6,8 @@ Invariant: None is "not known", and decisions take it for the worse case; what t
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 from kvmha.policy.own_constraints import OwnConstraint
@@ -13,7 +15,6 @@ from kvmha.policy.scores import INFINITY as INFINITY
 from kvmha.policy.scores import parse_score as parse_score
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -29,12 +30,17 @@ UNCOUNTED = 1_000_000_000
 Where placement-strategy counts, Pacemaker starts nothing that takes what no node offers.
 """
 
-GUEST, ADDRESS, REPLICA = "guest", "address", "replica"
-PRIMARY, FENCING, OTHER = "primary", "fencing", "other"
-"""What a resource is: a KVM guest, a floating IP, a side of a DRBD resource, the right to write it, a fence device."""
+GUEST = "guest"
+ADDRESS = "address"
+REPLICA = "replica"
+# What a resource is: a KVM guest, a floating IP, a side of a DRBD resource, the right to write it, a fence device.
+PRIMARY = "primary"
+FENCING = "fencing"
+OTHER = "other"
 
-MEMBER, REMOTE = "member", "remote"
-"""Kinds of nodes: one that runs corosync and votes, and one with Pacemaker Remote alone (a host or a guest)."""
+# Kinds of nodes: one that runs corosync and votes, and one with Pacemaker Remote alone (a host or a guest).
+MEMBER = "member"
+REMOTE = "remote"
 
 
 class NodeFenceDevice(Record):
@@ -98,9 +104,12 @@ class Node(Record):
     def states(self) -> tuple[str, ...]:
         """What is unusual about it, in words; nothing for a node that is online."""
         states = {
-            "unclean": self.is_unclean, "offline": not self.is_online, "standby": self.is_standby,
-            "maintenance": self.is_maintenance, "pending": self.is_pending,
-        }  # fmt: skip
+            "unclean": self.is_unclean,
+            "offline": not self.is_online,
+            "standby": self.is_standby,
+            "maintenance": self.is_maintenance,
+            "pending": self.is_pending,
+        }
         return tuple(name for name, holds in states.items() if holds)
 
     @property

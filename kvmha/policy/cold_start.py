@@ -5,6 +5,8 @@ Invariant: the wait for a node ends only for a node that is named, and never for
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import action_times, timing
 from kvmha.policy.cluster_snapshot import PRIMARY, REPLICA
 from kvmha.policy.formats import format_duration
@@ -12,7 +14,6 @@ from kvmha.policy.peer_data import CLIENT, EQUAL
 from kvmha.policy.start_order import start_waves
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
@@ -67,7 +68,8 @@ def predict_start_s(snapshot: ClusterSnapshot, after: Mapping[str, Sequence[str]
     """Return the seconds from the start of Pacemaker until the last guest answers; without a boot time, it runs."""
     guests = {guest.name: guest for guest in snapshot.guests if guest.is_wanted}
     decided_s = action_times.time_of_decision(snapshot, timing.exact_time(election_s + PROBES_S)).usual_s
-    replica_s, promotion_s = action_times.USUAL_S[REPLICA, "start"], action_times.USUAL_S[PRIMARY, "start"]
+    replica_s = action_times.USUAL_S[REPLICA, "start"]
+    promotion_s = action_times.USUAL_S[PRIMARY, "start"]
     answers_s: dict[str, float] = {}
     for wave in start_waves({name: after.get(name, ()) for name in guests}):
         for guest in (guests[name] for name in wave):

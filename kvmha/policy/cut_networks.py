@@ -15,8 +15,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
-ATTRIBUTE, VERSION = "kvmha-cut-networks", 1
-"""The transient attribute with a node's report; a node without a cut network has none."""
+# The transient attribute with a node's report; a node without a cut network has none.
+ATTRIBUTE = "kvmha-cut-networks"
+VERSION = 1
 
 PATIENCE_S = 25.0
 """How long a network is cut before guests leave: all nodes have reported by then if a switch restarts."""

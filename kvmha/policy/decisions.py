@@ -19,8 +19,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
     from typing import Any
 
-RECORD, FIELDS = "record", "fields"
-"""The keys of a record as it is written: its module and name, and its fields."""
+# The keys of a record as it is written: its module and name, and its fields.
+RECORD = "record"
+FIELDS = "fields"
 
 NUMBER = re.compile(r"\d+(?:\.\d+)?")
 
@@ -43,17 +44,53 @@ class DecisionKind(Record):
 
 
 PLACEMENT_RULES = (
-    "unavailable", "banned", "memory-unknown", "cpus", "cpu-feature", "device", "network", "storage", "replica",
-    "memory", "huge-pages", "utilization", "apart",
-)  # fmt: skip
+    "unavailable",
+    "banned",
+    "memory-unknown",
+    "cpus",
+    "cpu-feature",
+    "device",
+    "network",
+    "storage",
+    "replica",
+    "memory",
+    "huge-pages",
+    "utilization",
+    "apart",
+)
 """The rules of placement (policy/placement/host_fit), in the order in which they are tried on each node."""
 
 PREFLIGHT_RULES = (
-    "no-quorum", "not-running", "already-there", "target-offline", "target-standby", "target-maintenance",
-    "target-banned", "fencing-pending", "not-managed", "not-well", "not-allowed", "mode-cold", "abort-restarts",
-    "libvirt-silent", "copy-there", "copy-unknown", "cpu", "machine-missing", "versions", "memory", "huge-pages",
-    "moves-under-way", "steal", "devices", "bridges", "networks", "local-disks", "drbd", "path",
-)  # fmt: skip
+    "no-quorum",
+    "not-running",
+    "already-there",
+    "target-offline",
+    "target-standby",
+    "target-maintenance",
+    "target-banned",
+    "fencing-pending",
+    "not-managed",
+    "not-well",
+    "not-allowed",
+    "mode-cold",
+    "abort-restarts",
+    "libvirt-silent",
+    "copy-there",
+    "copy-unknown",
+    "cpu",
+    "machine-missing",
+    "versions",
+    "memory",
+    "huge-pages",
+    "moves-under-way",
+    "steal",
+    "devices",
+    "bridges",
+    "networks",
+    "local-disks",
+    "drbd",
+    "path",
+)
 """The rules of a preflight (policy/migration_preflight), in their order."""
 
 KINDS = (
@@ -259,7 +296,8 @@ def _differences(place: str, was: Any, is_now: Any) -> Iterator[str]:
     if isinstance(was, dict) and isinstance(is_now, dict):
         # The names of modules may change; the fields are what counts.
         if set(was) == {RECORD, FIELDS} == set(is_now) and isinstance(was[FIELDS], dict):
-            was, is_now = was[FIELDS], is_now[FIELDS]
+            was = was[FIELDS]
+            is_now = is_now[FIELDS]
         for key in sorted({*was, *is_now}):
             if key not in was or key not in is_now:
                 yield f"{place}.{key}: {'is new' if key not in was else 'is gone'}"

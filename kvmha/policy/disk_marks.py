@@ -58,7 +58,8 @@ def is_part_due(last_at: float, now: float) -> bool:
 
 def choose_pieces(disk_size: int, last_at: float, now: float) -> set[int]:
     """Return the pieces whose turn has come since the last part, and one at least."""
-    count, passed = count_pieces(disk_size), abs(now - last_at)
+    count = count_pieces(disk_size)
+    passed = abs(now - last_at)
     due = {index for index in range(count) if (now - index * GOLDEN * CYCLE_S) % CYCLE_S <= passed}
     return due or {int(now // DAY_S) % count}
 

@@ -33,7 +33,8 @@ CHECK_S = 30 * 86_400
 GOLDEN = 0.6180339887498949
 """Its multiples spread evenly, so each night has its share of any part of a disk."""
 
-SECOND, SECTOR = 10**9, 512
+SECOND = 10**9
+SECTOR = 512
 
 
 class PiecePlan(Record):
@@ -83,14 +84,17 @@ def touched_pieces(parts: Iterable[tuple[int, int]], disk_size: int) -> set[int]
     """Return the pieces that have a byte in one of these parts, which are start and length."""
     size = piece_size(disk_size)
     return {
-        index for start, length in parts if length > 0
+        index
+        for start, length in parts
+        if length > 0
         for index in range(start // size, (min(start + length, disk_size) - 1) // size + 1)
-    }  # fmt: skip
+    }
 
 
 def whole_pieces(parts: Sequence[tuple[int, int]], disk_size: int) -> set[int]:
     """Return the pieces that lie in these parts from their first to their last byte."""
-    outside, end = [], 0
+    outside = []
+    end = 0
     for start, length in sorted(parts):
         outside.append((end, start - end))
         end = max(end, start + length)
@@ -140,16 +144,18 @@ def plan_pieces(
     when this one is.
     """
     now = max([int(span[1]), ZEROS + 1, *(stamp // SECOND + 1 for stamp in before.values())])
-    sizes, holes = piece_sizes(disk_size), _count_holes(zeros, disk_size)
+    sizes = piece_sizes(disk_size)
+    holes = _count_holes(zeros, disk_size)
     old = {index: (size, before.get(index, ZEROS * SECOND) // SECOND) for index, size in enumerate(sizes)}
     seconds = stamp_pieces(disk_size, changed=changed, zeros=zeros, before=old, now=now)
     used = set(range(len(sizes))) - whole_pieces(zeros, disk_size)
     written = {index for index in used if seconds[index] == now}
     unchanged = used - written
     checked = {
-        index for index in (unchanged if checks_unchanged else ())
+        index
+        for index in (unchanged if checks_unchanged else ())
         if _has_turn(index, *span) or before.get(index, 0) % SECOND != holes.get(index, 0) // SECTOR
-    }  # fmt: skip
+    }
     if checks_unchanged and unchanged and not checked & before.keys():
         checked.add(min(unchanged, key=lambda index: (index not in before, seconds[index], index)))
     read = written | checked
@@ -167,7 +173,8 @@ def _has_turn(index: int, since: float, now: float) -> bool:
 
 def _count_holes(zeros: Iterable[tuple[int, int]], disk_size: int) -> dict[int, int]:
     """Return by piece how many of its bytes lie in these parts."""
-    size, counts = piece_size(disk_size), dict[int, int]()
+    size = piece_size(disk_size)
+    counts = dict[int, int]()
     for start, length in zeros:
         for index in touched_pieces([(start, length)], disk_size):
             end = min(start + length, (index + 1) * size)

@@ -17,10 +17,12 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-SHARED, OWN = "shared", "own"
+SHARED = "shared"
+OWN = "own"
 
-BLOCK, PREFIX = "kvmha-places", "kvmha-places-"
-"""The id of the properties with the records, and what stands before a guest's UUID in their names."""
+# The id of the properties with the records, and what stands before a guest's UUID in their names.
+BLOCK = "kvmha-places"
+PREFIX = "kvmha-places-"
 
 VERSION = 1
 

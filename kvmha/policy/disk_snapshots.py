@@ -6,19 +6,22 @@ Invariant: the guests come first. A full thin pool takes the disks of all its gu
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.backup_records import is_past
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-TIMER, BACKUP, MANUAL = "timer", "backup", "manual"
-"""Why a snapshot was made."""
+# Why a snapshot was made.
+TIMER = "timer"
+BACKUP = "backup"
+MANUAL = "manual"
 
-CREATE_LIMIT_PERCENT, KEEP_LIMIT_PERCENT = 80, 90
-"""In a pool that is fuller, no snapshot is made; and snapshots are removed."""
+# In a pool that is fuller, no snapshot is made; and snapshots are removed.
+CREATE_LIMIT_PERCENT = 80
+KEEP_LIMIT_PERCENT = 90
 
 INCOMPLETE_LIMIT_S = 900.0
 """Seconds after which an incomplete snapshot is one whose process has died."""
@@ -59,7 +62,8 @@ class ImageSnapshot(Record):
 
 def format_image_names(snapshot: DiskSnapshot, after_last: str = "") -> dict[str, str]:
     """Return by target a snapshot's name in each of its disks; ``after_last`` is a disk of another part of it."""
-    targets, state = list(snapshot.disks), "frozen" if snapshot.is_frozen else "unfrozen"
+    targets = list(snapshot.disks)
+    state = "frozen" if snapshot.is_frozen else "unfrozen"
     stem = f"{IMAGE_PREFIX}{snapshot.id}-{int(snapshot.at)}-{snapshot.kind}-{state}"
     return {
         target: f"{stem}-{snapshot.disks[target]}-{target}-{following}"
@@ -74,16 +78,22 @@ def parse_image_names(guest: str, names: Mapping[str, Iterable[str]]) -> dict[st
         for match in filter(None, map(IMAGE_NAME.fullmatch, own)):
             snapshot_id, at, kind, state, size, made_as, following = match.groups()
             snapshot = DiskSnapshot(
-                id=snapshot_id, guest=guest, at=int(at), kind=kind, disks={}, is_frozen=state == "frozen",
+                id=snapshot_id,
+                guest=guest,
+                at=int(at),
+                kind=kind,
+                disks={},
+                is_frozen=state == "frozen",
                 is_complete=True,
-            )  # fmt: skip
+            )
             known = by_id.get(snapshot_id) or ImageSnapshot(snapshot=snapshot, names={}, expected=frozenset())
             # An image that has come to another target is not that disk.
             disks = {**known.snapshot.disks, **({target: int(size)} if made_as == target else {})}
             by_id[snapshot_id] = ImageSnapshot(
-                snapshot=snapshot.replace(disks=disks), names={**known.names, target: match[0]},
+                snapshot=snapshot.replace(disks=disks),
+                names={**known.names, target: match[0]},
                 expected=known.expected | {made_as, following},
-            )  # fmt: skip
+            )
     return by_id
 
 
@@ -108,7 +118,8 @@ def choose_expired(snapshots: Sequence[DiskSnapshot], keep: int | None, *, now: 
     Without ``keep`` snapshots are switched off: the timer's stay, and those of backups are no longer needed.
     One from the future is of a clock that was wrong, and counts as the oldest.
     """
-    expired, kept = [], dict.fromkeys((snapshot.guest for snapshot in snapshots), 0)
+    expired = []
+    kept = dict.fromkeys((snapshot.guest for snapshot in snapshots), 0)
     for snapshot in sorted(snapshots, key=lambda snapshot: (is_past(snapshot.at, now), snapshot.at), reverse=True):
         if not snapshot.is_complete:
             if abs(now - snapshot.at) > INCOMPLETE_LIMIT_S:

@@ -5,11 +5,12 @@ Invariant: a guest is planned to go only where a preflight lets it, and no targe
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.migration_devices import COLD, LIVE, REFUSED, RULES_OUT
 from kvmha.policy.migration_preflight import BACKUP
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.migration_preflight import Preflight
 
@@ -80,7 +81,8 @@ def plan_drain(
     ``free_pages_mib`` has the free huge pages of each node, as far as they are known.
     """
     free = {node: {ORDINARY_PAGES: mib, **(free_pages_mib or {}).get(node, {})} for node, mib in free_mib.items()}
-    items, refusals = [], []
+    items = []
+    refusals = []
     for mover in sorted(movers, key=lambda guest: (-sum(_memory_needs(guest).values()), guest.guest)):
         chosen = _choose_target(mover, free, may_be_cold=may_be_cold)
         if isinstance(chosen, StuckGuest):

@@ -6,21 +6,31 @@ harm is done to a node only where the others have room for its guests, and are p
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import failover, fencing_proof, level_proofs, placement, quorum
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.record import Record
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
-NODES, QUORUM, ROOM, FENCING, DISKS, REST, DRILLS, MIGRATION, PLACE, BACKUP, WINDOW, REACH = (
-    "nodes", "quorum", "room", "fencing", "disks", "rest", "drills", "migration", "place", "backup", "window", "reach",
-)  # fmt: skip
+NODES = "nodes"
+QUORUM = "quorum"
+ROOM = "room"
+FENCING = "fencing"
+DISKS = "disks"
+REST = "rest"
+DRILLS = "drills"
+MIGRATION = "migration"
+PLACE = "place"
+BACKUP = "backup"
+WINDOW = "window"
+REACH = "reach"
 GATES = (NODES, QUORUM, ROOM, FENCING, DISKS, REST, DRILLS, MIGRATION, PLACE, BACKUP, WINDOW, REACH)
 
 

@@ -25,8 +25,9 @@ two replicas which lost each other during a migration may take to reconnect."""
 NOT_STALE = {UP_TO_DATE, DISKLESS}
 """Disks that hold nothing old; a guest whose own disk has failed lives on that of the peer."""
 
-SOURCE, TARGET = "source", "target"
-"""The two nodes of a migration."""
+# The two nodes of a migration.
+SOURCE = "source"
+TARGET = "target"
 
 
 def why_not_allow(replica: Replica, target: Peer | None, nodes: tuple[NodeView, ...] | None) -> str | None:

@@ -7,13 +7,13 @@ nothing and fences nobody; and fencing is never advised for the last healthy nod
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.policy import fencing_levels, quorum
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.fencing_levels import WATCHDOG, takes_priority_delay
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 RACE_MARGIN_S = 1.0
 """Two fencings that are nearer to each other than this may both go through: about as long as one call takes."""
 
-ERROR, WARNING, NOTE = "error", "warning", "note"
+ERROR = "error"
+WARNING = "warning"
+NOTE = "note"
 
 UP_TO_DATE_SCORE = 1000
 """The least promotion score of a replica that is up to date (policy/promotion: Scores.alone)."""

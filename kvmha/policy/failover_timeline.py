@@ -5,39 +5,80 @@ All times are on one clock, that of the machine that observes.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
     from typing import Any
 
     Stalls = Sequence[tuple[float, float]]
 
-FAULT, LOST, DECIDED, FENCING_ASKED, FENCED = "fault", "lost", "decided", "fencing asked", "fenced"
-STORAGE_READY, START_ASKED, PROCESS_UP, DOMAIN_RUNS = "storage ready", "start asked", "process up", "domain runs"
-AGENT_DONE, STARTED, GUEST_AGENT, ANSWERS = "agent done", "started", "guest agent", "answers"
-NODE_BACK, UNDONE = "node back", "undone"
+FAULT = "fault"
+LOST = "lost"
+DECIDED = "decided"
+FENCING_ASKED = "fencing asked"
+FENCED = "fenced"
+STORAGE_READY = "storage ready"
+START_ASKED = "start asked"
+PROCESS_UP = "process up"
+DOMAIN_RUNS = "domain runs"
+AGENT_DONE = "agent done"
+STARTED = "started"
+GUEST_AGENT = "guest agent"
+ANSWERS = "answers"
+NODE_BACK = "node back"
+UNDONE = "undone"
 PHASE_ORDER = (
-    FAULT, LOST, DECIDED, FENCING_ASKED, FENCED, STORAGE_READY, START_ASKED, PROCESS_UP, DOMAIN_RUNS, AGENT_DONE,
-    STARTED, GUEST_AGENT, ANSWERS, NODE_BACK, UNDONE,
-)  # fmt: skip
+    FAULT,
+    LOST,
+    DECIDED,
+    FENCING_ASKED,
+    FENCED,
+    STORAGE_READY,
+    START_ASKED,
+    PROCESS_UP,
+    DOMAIN_RUNS,
+    AGENT_DONE,
+    STARTED,
+    GUEST_AGENT,
+    ANSWERS,
+    NODE_BACK,
+    UNDONE,
+)
 
 SOURCES = {
-    FAULT: "the runner", LOST: "corosync, Pacemaker", DECIDED: "Pacemaker's scheduler", FENCING_ASKED: "Pacemaker",
-    FENCED: "Pacemaker's fencer, its history", STORAGE_READY: "DRBD", START_ASKED: "Pacemaker",
-    PROCESS_UP: "the kernel", DOMAIN_RUNS: "libvirt", AGENT_DONE: "ocf:kvmha:VirtualDomain",
-    STARTED: "Pacemaker", GUEST_AGENT: "libvirt", ANSWERS: "a client", NODE_BACK: "Pacemaker", UNDONE: "the runner",
-}  # fmt: skip
+    FAULT: "the runner",
+    LOST: "corosync, Pacemaker",
+    DECIDED: "Pacemaker's scheduler",
+    FENCING_ASKED: "Pacemaker",
+    FENCED: "Pacemaker's fencer, its history",
+    STORAGE_READY: "DRBD",
+    START_ASKED: "Pacemaker",
+    PROCESS_UP: "the kernel",
+    DOMAIN_RUNS: "libvirt",
+    AGENT_DONE: "ocf:kvmha:VirtualDomain",
+    STARTED: "Pacemaker",
+    GUEST_AGENT: "libvirt",
+    ANSWERS: "a client",
+    NODE_BACK: "Pacemaker",
+    UNDONE: "the runner",
+}
 """Who tells of each phase."""
 
 MIN_OUTAGE_S = 1.0
 """A silence of a client that is shorter than this is not an outage, but a move, or a lost packet."""
 
 EVENT_PHASES = {
-    "lost": LOST, "decided": DECIDED, "fencing asked": FENCING_ASKED, "fencing confirmed": FENCED,
-    "start asked": START_ASKED, "started": STARTED, "agent done": AGENT_DONE,
-}  # fmt: skip
+    "lost": LOST,
+    "decided": DECIDED,
+    "fencing asked": FENCING_ASKED,
+    "fencing confirmed": FENCED,
+    "start asked": START_ASKED,
+    "started": STARTED,
+    "agent done": AGENT_DONE,
+}
 """By the kind of an event, as tools/systemd/cluster_log.py has it, its phase."""
 
 RESOURCE_PHASES = (START_ASKED, STARTED, AGENT_DONE)

@@ -9,12 +9,12 @@ before it. The rules are those of pacemaker-fenced 2.1.5 to 3.0.2 (fenced_remote
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy import power_agents
 from kvmha.policy.cluster_snapshot import NodeFenceDevice
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 

@@ -36,8 +36,11 @@ TIMES_KEPT = 9
 
 SAID_LIMIT = 240
 
-ON, OFF, ANSWERS, FAILED = "on", "off", "answers", "failed"
-"""What a trial found: the target's power, that the device answers without telling that, or nothing that would serve."""
+# What a trial found: the target's power, that the device answers without telling that, or nothing that would serve.
+ON = "on"
+OFF = "off"
+ANSWERS = "answers"
+FAILED = "failed"
 
 
 class FencePath(Record):
@@ -152,7 +155,8 @@ def format_trials(trials: Iterable[FenceTrial]) -> str:
 
 
 def _trial_row(trial: FenceTrial) -> list[Any]:
-    seconds, message = list(trial.seconds[-TIMES_KEPT:]), trial.said[:SAID_LIMIT]
+    seconds = list(trial.seconds[-TIMES_KEPT:])
+    message = trial.said[:SAID_LIMIT]
     row = [trial.device, trial.target, int(trial.at), trial.state, seconds, message]
     if trial.options:
         return [*row, int(trial.cycled_at), trial.start_s, trial.options]
@@ -178,17 +182,24 @@ def _parse_trial(node: str, row: Any) -> FenceTrial:
     if state not in (ON, OFF, ANSWERS, FAILED):
         raise ValueError(state)
     return FenceTrial(
-        device=str(device), target=str(target), node=node, at=float(at), state=state,
-        seconds=tuple(float(duration) for duration in seconds), said=str(message), cycled_at=float(cycled_at),
-        start_s=None if start is None else float(start), options=str(options),
-    )  # fmt: skip
+        device=str(device),
+        target=str(target),
+        node=node,
+        at=float(at),
+        state=state,
+        seconds=tuple(float(duration) for duration in seconds),
+        said=str(message),
+        cycled_at=float(cycled_at),
+        start_s=None if start is None else float(start),
+        options=str(options),
+    )
 
 
 def power_cycle_trial(path: FencePath, *, at: float) -> FenceTrial:
     """Return what a real power cycle proves of a path: its device switches its target, and not only answers."""
     return FenceTrial(
         device=path.device, target=path.target, node=path.node, options=path.options, at=at, state=ON, cycled_at=at
-    )  # fmt: skip
+    )
 
 
 def format_fencing(node: str, at: float, paths: Iterable[FencePath]) -> str:
@@ -217,7 +228,8 @@ def summarize_proofs(judged: Sequence[PathProof], *, now: float) -> tuple[bool |
     """Return whether every path is proven (None where some was not tried lately), and one sentence on that."""
     bad = [proof for proof in judged if proof.is_fresh and not proof.is_proven]
     if bad:
-        path, trial = bad[0].path, bad[0].trial
+        path = bad[0].path
+        trial = bad[0].trial
         more = f", and {format_count(len(bad) - 1, 'more path')}" if len(bad) > 1 else ""
         why = trial.said if trial is not None else ""
         return False, f"{path.node} cannot fence {path.target} by {path.device}: {why}{more}"

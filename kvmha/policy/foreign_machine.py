@@ -7,17 +7,20 @@ from __future__ import annotations
 
 import codecs
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-MOST_MEMORY_MIB, MOST_VCPUS, MOST_BYTES = 1 << 26, 4096, 1 << 50
+MOST_MEMORY_MIB = 1 << 26
+MOST_VCPUS = 4096
+MOST_BYTES = 1 << 50
 
-ANY_NETWORK, NO_NETWORK = "*", "none"
-"""As in ``network=`` of a restore."""
+# As in network= of a restore.
+ANY_NETWORK = "*"
+NO_NETWORK = "none"
 
 ANY_DISK = "*"
 """In a boot order: the hard disks that it does not name."""
@@ -27,16 +30,22 @@ AS_THE_SOURCE_SAYS = "as the source says"
 UUID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 
 ASIAN_ENCODINGS = {
-    "gbk|gb_?2312|gb18030|(windows-|cp|ms)936.*": "gb18030", "big5|(windows-|cp|ms)950.*": "cp950",
-    "big5-hkscs": "big5hkscs", "shift.jis|sjis|windows-31j|ibm-943.*|(windows-|cp|ms)932.*": "cp932",
-    "euc-kr|ks_c_5601.*|(windows-|cp|ms)949.*": "cp949", "euc-jp": "euc_jp",
-}  # fmt: skip
+    "gbk|gb_?2312|gb18030|(windows-|cp|ms)936.*": "gb18030",
+    "big5|(windows-|cp|ms)950.*": "cp950",
+    "big5-hkscs": "big5hkscs",
+    "shift.jis|sjis|windows-31j|ibm-943.*|(windows-|cp|ms)932.*": "cp932",
+    "euc-kr|ks_c_5601.*|(windows-|cp|ms)949.*": "cp949",
+    "euc-jp": "euc_jp",
+}
 """Python's names of what Windows means by these. Two bytes of theirs are often a letter of UTF-8 by chance."""
 
 BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32"), (codecs.BOM_UTF32_BE, "utf-32"), (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"), (codecs.BOM_UTF8, "utf-8-sig"),
-)  # fmt: skip
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+    (codecs.BOM_UTF8, "utf-8-sig"),
+)
 
 
 class SourceError(ValueError):
@@ -192,8 +201,9 @@ def with_boot_order(machine: Machine, keys: Iterable[str]) -> Machine:
     places = {key: place for place, key in enumerate(devices, 1)}
     return machine.replace(
         drives=tuple(drive.replace(boot=places.get(drive.key, 0)) for drive in machine.drives),
-        cards=tuple(card.replace(boot=places.get(card.key, 0)) for card in machine.cards), boot_order=order,
-    )  # fmt: skip
+        cards=tuple(card.replace(boot=places.get(card.key, 0)) for card in machine.cards),
+        boot_order=order,
+    )
 
 
 def decode_text(content: bytes, declaration: str = "") -> str:
@@ -258,7 +268,8 @@ def parse_mac(key: str, text: str) -> str:
 
 def with_targets(drives: Sequence[Drive], prefix: str = "") -> tuple[Drive, ...]:
     """Return the drives with libvirt's names; those of hard disks come first, and begin with ``prefix`` if given."""
-    counts, targets = dict[str, int](), {}
+    counts = dict[str, int]()
+    targets = {}
     for drive in sorted(drives, key=lambda drive: drive.is_cdrom):
         own = (not drive.is_cdrom and prefix) or {"virtio": "vd", "ide": "hd"}.get(drive.bus, "sd")
         number = counts[own] = counts.get(own, 0) + 1
@@ -276,10 +287,12 @@ def connect_cards(machine: Machine, networks: Mapping[str, str]) -> Machine:
     ``networks`` has these by the old network, by ANY_NETWORK, or by ``vmbr0.20`` for a bridge that is VLAN 20 itself.
     A network that is not in it keeps its name.
     """
-    known = [name for card in machine.cards for name in (card.network, *[_name_vlan(card)] * bool(card.vlan))]
+    known = [name for card in machine.cards for name in (card.network, *([_name_vlan(card)] if card.vlan else []))]
     for name in sorted(networks.keys() - {ANY_NETWORK, *known}):
         raise SourceError(f"network: no interface is on {name} (networks: {', '.join(dict.fromkeys(known)) or 'none'})")
-    cards, left_out, changed = [], [], []
+    cards = []
+    left_out = []
+    changed = []
     for card in machine.cards:
         is_untagged = bool(card.vlan) and _name_vlan(card) in networks
         old = _name_vlan(card) if is_untagged else card.network
@@ -292,7 +305,8 @@ def connect_cards(machine: Machine, networks: Mapping[str, str]) -> Machine:
             problem = f"is on {old}, which is not a bridge's name" if old else "has no bridge"
             raise SourceError(f"{card.key}: {problem} (choose a bridge, such as {example})")
         if is_untagged:
-            changed.append(f"{card.key}: on {bridge} without a tag{' or trunks' * bool(card.trunks)}, was on {old}")
+            lost = "a tag or trunks" if card.trunks else "a tag"
+            changed.append(f"{card.key}: on {bridge} without {lost}, was on {old}")
         elif bridge != old:
             changed.append(f"{card.key}: on {bridge}, was on {old or 'no bridge'}")
         cards.append(card.replace(network=bridge).replace(**({"vlan": 0, "trunks": ()} if is_untagged else {})))

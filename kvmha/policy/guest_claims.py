@@ -2,27 +2,38 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-WRITES, SHARES, READS, STANDS_ON = "writes", "shares", "reads", "stands on"
-"""The uses of storage: alone, as <shareable/>, as <readonly/>, and as what lies below a disk."""
+# The uses of storage: alone, as <shareable/>, as <readonly/>, and as what lies below a disk.
+WRITES = "writes"
+SHARES = "shares"
+READS = "reads"
+STANDS_ON = "stands on"
 
-ADDRESS, ON_NODE = "address", "on node"
-"""The other uses: a MAC address, and what a node has only once, such as a port or a device."""
+# The other uses: a MAC address, and what a node has only once, such as a port or a device.
+ADDRESS = "address"
+ON_NODE = "on node"
 
-SAME_DISK, BELOW_DISK, READ_DISK, SAME_ADDRESS, SAME_ON_NODE = (
-    "same-disk", "below-disk", "read-disk", "same-mac", "same-port-or-device",
-)  # fmt: skip
+SAME_DISK = "same-disk"
+BELOW_DISK = "below-disk"
+READ_DISK = "read-disk"
+SAME_ADDRESS = "same-mac"
+SAME_ON_NODE = "same-port-or-device"
 
 CODES = {
-    (WRITES, WRITES): SAME_DISK, (WRITES, SHARES): SAME_DISK, (WRITES, STANDS_ON): BELOW_DISK,
-    (SHARES, STANDS_ON): BELOW_DISK, (WRITES, READS): READ_DISK, (ADDRESS, ADDRESS): SAME_ADDRESS,
+    (WRITES, WRITES): SAME_DISK,
+    (WRITES, SHARES): SAME_DISK,
+    (WRITES, STANDS_ON): BELOW_DISK,
+    (SHARES, STANDS_ON): BELOW_DISK,
+    (WRITES, READS): READ_DISK,
+    (ADDRESS, ADDRESS): SAME_ADDRESS,
     (ON_NODE, ON_NODE): SAME_ON_NODE,
-}  # fmt: skip
+}
 """By the uses that two claims make of one thing, what is wrong with that."""
 
 REMEDIES = {

@@ -12,8 +12,9 @@ from kvmha.record import Record
 DELAY_WORSE_PERCENT = 20.0
 """Percent of its time that a guest's processor may wait for one of the host more than before."""
 
-LATENCY_WORSE_FACTOR, LATENCY_FLOOR_MS = 3.0, 5.0
-"""A request takes that many times as long as before, and at least so many milliseconds more."""
+# A request takes that many times as long as before, and at least so many milliseconds more.
+LATENCY_WORSE_FACTOR = 3.0
+LATENCY_FLOOR_MS = 5.0
 
 LEAST_REQUESTS = 10
 """Requests in a sample without which nothing is said of their latency."""
@@ -60,8 +61,10 @@ def measure_performance(
     """Return what lies between two looks; None where that cannot be told."""
     if first is None or second is None:
         return None
-    seconds, requests = second.at_s - first.at_s, second.requests - first.requests
-    cpu, took = second.cpu_s - first.cpu_s, second.request_s - first.request_s
+    seconds = second.at_s - first.at_s
+    requests = second.requests - first.requests
+    cpu = second.cpu_s - first.cpu_s
+    took = second.request_s - first.request_s
     if seconds <= 0 or requests < 0 or cpu < 0:
         # The guest was restarted in between.
         return None
@@ -83,7 +86,8 @@ def compare_performance(
     """Return what the move changed, in words; None where one of the two is not known."""
     if before is None or after is None:
         return None
-    parts, worse = [f"processors {before.cpu_percent:.0f} % used before, {after.cpu_percent:.0f} % after"], []
+    parts = [f"processors {before.cpu_percent:.0f} % used before, {after.cpu_percent:.0f} % after"]
+    worse = []
     if before.delay_percent is not None and after.delay_percent is not None:
         parts.append(f"waiting for a processor {before.delay_percent:.0f} %, {after.delay_percent:.0f} %")
         if after.delay_percent - before.delay_percent >= DELAY_WORSE_PERCENT:

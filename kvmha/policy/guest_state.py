@@ -9,7 +9,10 @@ from __future__ import annotations
 from kvmha.policy.guest import GuestState
 from kvmha.record import Record
 
-RUNNING, DEGRADED, FAILED, STOPPED = "running", "degraded", "failed", "stopped"
+RUNNING = "running"
+DEGRADED = "degraded"
+FAILED = "failed"
+STOPPED = "stopped"
 VERDICTS = (RUNNING, DEGRADED, FAILED, STOPPED)
 
 RESUME = "resume"

@@ -5,16 +5,23 @@ Invariant: None is "not known", everywhere; what could not be looked at has its 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from typing import Any
 
-MULTIPATH, ISCSI, FC, DRBD, NFS, OTHER = "multipath", "iscsi", "fc", "drbd", "nfs", "other"
-NVME, RBD = "nvme", "rbd"
-"""The kinds of storage that can be away while the host runs on."""
+MULTIPATH = "multipath"
+ISCSI = "iscsi"
+FC = "fc"
+DRBD = "drbd"
+NFS = "nfs"
+OTHER = "other"
+# The kinds of storage that can be away while the host runs on.
+NVME = "nvme"
+RBD = "rbd"
 
 
 class StorageLayer(Record):
@@ -199,10 +206,17 @@ class HostFacts(Record):
 
 
 INNER_KINDS: Mapping[str, type[Record]] = {
-    "disks": GuestDisk, "layers": StorageLayer, "guest_memory": GuestMemory, "huge_pages": HugePagePool,
-    "paths": PeerPath, "bonds": Bond, "stalls": Stall, "write_latency": WriteLatency, "replica_disks": ReplicaDisk,
+    "disks": GuestDisk,
+    "layers": StorageLayer,
+    "guest_memory": GuestMemory,
+    "huge_pages": HugePagePool,
+    "paths": PeerPath,
+    "bonds": Bond,
+    "stalls": Stall,
+    "write_latency": WriteLatency,
+    "replica_disks": ReplicaDisk,
     "bridges": GuestBridge,
-}  # fmt: skip
+}
 """The fields that are lists of records, for users of the library."""
 
 

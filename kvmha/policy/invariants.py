@@ -5,6 +5,8 @@ For tests, and for programs that import these functions; kvmha itself does not c
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import (
     drill_gates,
     dual_primary_rules,
@@ -21,7 +23,6 @@ from kvmha.policy.placement import admission, host_fit, loss_plans
 from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
 from kvmha.policy.replica import DISK_PASSING, PRIMARY, WELL
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
@@ -208,7 +209,8 @@ def check_peer_fencing(verdict: PeerFencingStep, node: NodeView | None, *, is_qu
 
 def check_admission(before: PlacementCluster, after: PlacementCluster, answer: Admission) -> None:
     """Raise AssertionError where an answer breaks what is promised at the top."""
-    was, becomes = loss_plans.plan_losses(before), loss_plans.plan_losses(after)
+    was = loss_plans.plan_losses(before)
+    becomes = loss_plans.plan_losses(after)
     lacked = {stranded.guest for plan in was.plans for stranded in plan.stranded}
     lacking = {stranded.guest for plan in becomes.plans for stranded in plan.stranded if not stranded.is_unknown}
     running = {guest.name for guest in before.guests if guest.node}
@@ -238,9 +240,11 @@ def check_loss_plans(cluster: PlacementCluster, plan: LossPlan) -> None:
             for guest in cluster.guests
         ),
     )
-    bins, kept_apart = host_fit.Bins(after), host_fit.find_separations(after)
+    bins = host_fit.Bins(after)
+    kept_apart = host_fit.find_separations(after)
     for guest, host in plan.placed.items():
-        need, place = after.guest(guest), after.host(host)
+        need = after.guest(guest)
+        place = after.host(host)
         if need is None or place is None or any(host_fit.static_reasons(need, place)):
             raise AssertionError(f"{guest} may not run on {host}")
         if kept_apart[guest] & bins.guests[host]:

@@ -6,12 +6,13 @@ strip or a watchdog "succeeds" whatever the node does; so a real fencing counts 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import fencing_levels, level_tests
 from kvmha.policy.fencing_levels import ISOLATES, RESETS
 from kvmha.policy.power_agents import STRIP_AGENTS
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
@@ -20,10 +21,15 @@ if TYPE_CHECKING:
     from kvmha.policy.fencing_proof import FencePath, FenceTrial
     from kvmha.policy.level_tests import LevelTest
 
-POWER_CYCLE, SELF_FENCING, REAL_FENCING = "power-cycle", "self-fencing", "fencing"
-"""How a level is proven: by kvmha fence prove --power-cycle, by that drill, or by the cluster's own fencing."""
+# How a level is proven: by kvmha fence prove --power-cycle, by that drill, or by the cluster's own fencing.
+POWER_CYCLE = "power-cycle"
+SELF_FENCING = "self-fencing"
+REAL_FENCING = "fencing"
 
-PROVEN, FAILED, UNFINISHED, UNTESTED = "proven", "failed", "unfinished", "untested"
+PROVEN = "proven"
+FAILED = "failed"
+UNFINISHED = "unfinished"
+UNTESTED = "untested"
 
 
 class LevelProof(Record):

@@ -7,11 +7,11 @@ for every level with one of its devices, whatever their options, until that leve
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.policy.fencing_proof import SAID_LIMIT
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from typing import Any
@@ -23,8 +23,10 @@ ATTRIBUTE = "kvmha-fence-levels"
 
 VERSION = 1
 
-PASSED, FAILED, BEGUN = "passed", "failed", "begun"
-"""The node died and no other; it ran on, another died, or a device failed; the test is under way, or was cut short."""
+# The node died and no other; it ran on, another died, or a device failed; the test is under way, or was cut short.
+PASSED = "passed"
+FAILED = "failed"
+BEGUN = "begun"
 
 LONGEST_TEST_S = 600.0
 CLOCKS_APART_S = 2.0

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import placement, run_state
 from kvmha.policy.placement.host_fit import BANNED, UNAVAILABLE
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint, list_cluster_guests
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -23,7 +24,8 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
     points = list(_find_mistakes(status, snapshot, answers))
     if answers.silent:
         cluster = placement.cluster_from_snapshot(snapshot)
-        guests, level = [], REDUCED
+        guests = []
+        level = REDUCED
         for guest in status.guests:
             others = [node.name for node in snapshot.members if guest.nodes and node.name not in guest.nodes]
             spares = [node for node in others if _may_be_chosen(cluster, guest.name, node)]

@@ -9,5 +9,6 @@ if TYPE_CHECKING:
 
 def median(values: Sequence[float]) -> float:
     """Return the median of some values, of which there has to be one."""
-    ordered, half = sorted(values), len(values) // 2
+    ordered = sorted(values)
+    half = len(values) // 2
     return float(ordered[half] if len(ordered) % 2 else (ordered[half - 1] + ordered[half]) / 2)

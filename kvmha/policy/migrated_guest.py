@@ -112,7 +112,8 @@ def _compare_traits(before: GuestTraits | None, after: GuestTraits | None) -> It
         ("processor", "its processor is", before.processor, after.processor),
         ("labels", "its security labels are", before.labels, after.labels),
     ):
-        missing, added = sorted(set(old) - set(new)), sorted(set(new) - set(old))
+        missing = sorted(set(old) - set(new))
+        added = sorted(set(new) - set(old))
         parts = [f"without {', '.join(missing)}"] if missing else []
         parts += [f"with {', '.join(added)}"] if added else []
         if parts:

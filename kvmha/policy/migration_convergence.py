@@ -9,7 +9,11 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
-WAIT, RAISE, POST_COPY, ABORT, LEAVE = "wait", "raise downtime", "post-copy", "abort", "leave"
+WAIT = "wait"
+RAISE = "raise downtime"
+POST_COPY = "post-copy"
+ABORT = "abort"
+LEAVE = "leave"
 ACTS = (WAIT, RAISE, POST_COPY, ABORT, LEAVE)
 """LEAVE: the guest runs on the target already and its time here is up, so that nothing can be done from here."""
 
@@ -65,24 +69,44 @@ SCHEDULES = {
     schedule.name: schedule
     for schedule in (
         Schedule(
-            name="gentle", meaning="never throttles the guest, and allows longer pauses only late",
-            shares=(0.2, 0.2, 0.4, 0.4, 0.7), full_after=0.7, post_copy_stalls=6, post_copy_after=0.85,
+            name="gentle",
+            meaning="never throttles the guest, and allows longer pauses only late",
+            shares=(0.2, 0.2, 0.4, 0.4, 0.7),
+            full_after=0.7,
+            post_copy_stalls=6,
+            post_copy_after=0.85,
         ),
         Schedule(
-            name="default", meaning="allows longer pauses and throttles the guest more and more when copying stalls",
-            shares=(0.35, 0.6, 1.0), full_after=0.5, throttle_initial=20, throttle_increment=10, post_copy_stalls=4,
+            name="default",
+            meaning="allows longer pauses and throttles the guest more and more when copying stalls",
+            shares=(0.35, 0.6, 1.0),
+            full_after=0.5,
+            throttle_initial=20,
+            throttle_increment=10,
+            post_copy_stalls=4,
         ),
         Schedule(
-            name="impatient", meaning="allows the whole pause at once, throttles the guest hard, and gives up early",
-            shares=(1.0,), full_after=0.0, throttle_initial=50, throttle_increment=20, post_copy_stalls=2,
-            post_copy_after=0.5, hopeless_stalls=12, silence_s=10.0,
+            name="impatient",
+            meaning="allows the whole pause at once, throttles the guest hard, and gives up early",
+            shares=(1.0,),
+            full_after=0.0,
+            throttle_initial=50,
+            throttle_increment=20,
+            post_copy_stalls=2,
+            post_copy_after=0.5,
+            hopeless_stalls=12,
+            silence_s=10.0,
         ),
         Schedule(
-            name="postcopy", meaning="copies once, and switches to post-copy if that was not enough",
-            shares=(0.35, 1.0), full_after=0.3, post_copy_stalls=1, post_copy_after=0.3,
+            name="postcopy",
+            meaning="copies once, and switches to post-copy if that was not enough",
+            shares=(0.35, 1.0),
+            full_after=0.3,
+            post_copy_stalls=1,
+            post_copy_after=0.3,
         ),
     )
-}  # fmt: skip
+}
 
 
 class MigrationLimits(Record):

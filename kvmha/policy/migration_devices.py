@@ -12,11 +12,16 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
-LIVE, COLD, REFUSED = "live", "cold", "refused"
+LIVE = "live"
+COLD = "cold"
+REFUSED = "refused"
 VERDICTS = (LIVE, COLD, REFUSED)
 """COLD: only with downtime, by a shutdown, a move and a start."""
 
-ALLOWS, DEPENDS, FORBIDS, RULES_OUT = "allows", "depends on the target", "forbids a live move", "rules it out"
+ALLOWS = "allows"
+DEPENDS = "depends on the target"
+FORBIDS = "forbids a live move"
+RULES_OUT = "rules it out"
 EFFECTS = (ALLOWS, DEPENDS, FORBIDS, RULES_OUT)
 
 

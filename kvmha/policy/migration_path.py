@@ -6,10 +6,11 @@ given up; so is one whose certificates have expired. All else that is seen of a 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.migration_devices import ALLOWS, DEPENDS, FORBIDS, MigrationReason
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

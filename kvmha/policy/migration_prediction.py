@@ -19,7 +19,10 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.migration_convergence import MigrationLimits, Schedule
 
-PRECOPY, THROTTLED, POST_COPY, NONE = "plain", "auto-converge", "post-copy", "none"
+PRECOPY = "plain"
+THROTTLED = "auto-converge"
+POST_COPY = "post-copy"
+NONE = "none"
 MIGRATION_MEANS = (PRECOPY, THROTTLED, POST_COPY, NONE)
 """How a move comes to its end; NONE: not at all."""
 
@@ -41,7 +44,9 @@ TIMED_OUT_SHARE = 0.8
 ONE_CONNECTION_MIB_S = 1000.0
 """About what one connection of QEMU's carries; a faster path is filled by several (migration_connections)."""
 
-MOVED, STAYED, LOST = "moved", "stayed", "lost"
+MOVED = "moved"
+STAYED = "stayed"
+LOST = "lost"
 RESULTS = (MOVED, STAYED, LOST)
 
 
@@ -167,13 +172,15 @@ def _forced_end(
         return POST_COPY, math.ceil(over_at / round_s), over_at + round_s, 0.0
     if schedule.throttle_initial:
         # QEMU notices after two rounds, and every two more add one step (migration/ram.c).
-        throttle, waited = schedule.throttle_initial, 2
+        throttle = schedule.throttle_initial
+        waited = 2
         while throttle <= 99:
             rounds, seconds, left = copy_rounds(memory, speed, dirty, limits.downtime_ms, throttle / 100)
             total = round_s * min(dirty / speed, 1.0) * waited + seconds
             if left <= speed * limits.downtime_ms / 1000 and total <= over_at:
                 return THROTTLED, rounds + waited, total, left
-            throttle, waited = throttle + schedule.throttle_increment, waited + 2
+            throttle = throttle + schedule.throttle_increment
+            waited = waited + 2
     if limits.may_post_copy:
         return POST_COPY, math.ceil(over_at / round_s), over_at + round_s, 0.0
     return NONE, MAX_ROUNDS, limits.deadline_s, memory * min(dirty / speed, 1.0)

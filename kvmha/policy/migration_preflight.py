@@ -40,10 +40,24 @@ from kvmha.policy.vlan_bridges import find_needed
 from kvmha.remedy import advise, with_remedy
 
 __all__ = [
-    "BACKUP", "LESS", "LOGIN_REFUSALS", "MORE", "RETURNS", "SAME", "STEAL_LIMIT", "TOLD", "TOUCHES", "ClusterNode",
-    "DrbdDisk", "LibvirtNode", "MigratingGuest", "Preflight", "PreflightContext", "SchedulerPlacement",
+    "BACKUP",
+    "LESS",
+    "LOGIN_REFUSALS",
+    "MORE",
+    "RETURNS",
+    "SAME",
+    "STEAL_LIMIT",
+    "TOLD",
+    "TOUCHES",
+    "ClusterNode",
+    "DrbdDisk",
+    "LibvirtNode",
+    "MigratingGuest",
+    "Preflight",
+    "PreflightContext",
+    "SchedulerPlacement",
     "judge_migration",
-]  # fmt: skip
+]
 
 STEAL_LIMIT = 10.0
 """Percent of its processors' time that a host, which is a guest itself, may lose to others before that is told."""
@@ -56,9 +70,10 @@ RETURNS = "returns"
 
 TOLD = (ALLOWS, DEPENDS)
 
-QEMU_HT, LIBVIRT_HT = 10_000_000, 11_010_000
-"""The first QEMU that reports the feature ht by a guest's topology, and the first libvirt that overlooks it in a guest
-from an older one (libvirt's NEWS). Before that, such a migration ends with "extra features: ht"."""
+# The first QEMU that reports the feature ht by a guest's topology, and the first libvirt that overlooks it in a guest
+# from an older one (libvirt's NEWS). Before that, such a migration ends with "extra features: ht".
+QEMU_HT = 10_000_000
+LIBVIRT_HT = 11_010_000
 
 
 def judge_migration(view: PreflightContext) -> Preflight:
@@ -85,7 +100,8 @@ def judge_migration(view: PreflightContext) -> Preflight:
 
 
 def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
-    guest, target = view.guest, view.target
+    guest = view.guest
+    target = view.target
     reasons = []
     place = next((node for node in view.places if node.name == target), None)
     if not view.is_quorate:
@@ -176,7 +192,9 @@ def _job_reasons(guest: MigratingGuest) -> list[MigrationReason]:
 
 
 def _placement_reasons(view: PreflightContext) -> list[MigrationReason]:
-    guest, target, placing = view.guest.name, view.target, view.placing
+    guest = view.guest.name
+    target = view.target
+    placing = view.placing
     if placing.asked is not None and placing.asked != (target,):
         where = f"leave it on {', '.join(placing.asked)}" if placing.asked else "stop it"
         why = (
@@ -212,7 +230,9 @@ def _placement_reasons(view: PreflightContext) -> list[MigrationReason]:
 
 
 def _target_reasons(view: PreflightContext) -> list[MigrationReason]:
-    there, here, target = view.there, view.here, view.target
+    there = view.there
+    here = view.here
+    target = view.target
     reasons = []
     if there.silence:
         if any(place.name == target and not place.is_online for place in view.places):
@@ -247,7 +267,9 @@ def _target_reasons(view: PreflightContext) -> list[MigrationReason]:
 
 
 def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
-    there, target, changes = view.there, view.target, view.there.cpu_changes
+    there = view.there
+    target = view.target
+    changes = view.there.cpu_changes
     remedy = (
         advise(f"kvmha guest set {view.guest.name} cpu=cluster", "gives it what all nodes have")
         + ", from its next start on"
@@ -275,7 +297,9 @@ def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
         reasons.append(_reason("cpu-vendor", DEPENDS, message))
     elif there.cpu is None:
         reasons.append(_reason("cpu-unknown", DEPENDS, f"{target}: its processor could not be compared"))
-    ours, theirs, libvirt = view.here.qemu_version, there.qemu_version, there.version
+    ours = view.here.qemu_version
+    theirs = there.qemu_version
+    libvirt = there.version
     if view.guest.has_unlisted_ht and ours and theirs and libvirt and ours < QEMU_HT <= theirs and libvirt < LIBVIRT_HT:
         message = (
             f"{target}: libvirt {_format_version(libvirt)} takes no guest with several cores from QEMU "
@@ -287,7 +311,9 @@ def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
 
 
 def _capacity_reasons(view: PreflightContext) -> list[MigrationReason]:
-    guest, there, target = view.guest, view.there, view.target
+    guest = view.guest
+    there = view.there
+    target = view.target
     reasons: list[MigrationReason] = []
     if there.silence:
         return reasons
@@ -315,8 +341,10 @@ def _capacity_reasons(view: PreflightContext) -> list[MigrationReason]:
 
 
 def _device_reasons(view: PreflightContext) -> list[MigrationReason]:
-    there, target = view.there, view.target
-    known_bridges, known_networks = there.bridges, there.networks
+    there = view.there
+    target = view.target
+    known_bridges = there.bridges
+    known_networks = there.networks
     reasons = []
     for reason, device in ((judge_devices((device,))[0], device) for device in view.guest.devices):
         if device.kind == "interface-bridge" and known_bridges is not None:

@@ -14,7 +14,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 # The flags of an address, IFA_F_* in linux/if_addr.h.
-SECONDARY, DAD_FAILED, TENTATIVE = 0x01, 0x08, 0x40
+SECONDARY = 0x01
+DAD_FAILED = 0x08
+TENTATIVE = 0x40
 
 BUNDLES = ("bond", "team")
 """Kinds of links that need one of their members only."""

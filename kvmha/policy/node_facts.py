@@ -5,6 +5,8 @@ Invariant: None is "not known", everywhere; nothing that could not be looked at 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.guest_claims import Claim
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.host_facts import HostFacts
@@ -13,7 +15,6 @@ from kvmha.policy.system_facts import LinkAddress as LinkAddress
 from kvmha.policy.system_facts import SystemdUnit as SystemdUnit
 from kvmha.record import Record, plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -93,8 +94,14 @@ class RoundTrip(Record):
     ms: float
 
 
-COROSYNC, QUORUM_DEVICE, FENCE_DEVICE, SERVICE = "corosync link", "quorum device", "fence device", "service"
-NAME_SERVER, TIME_SERVER, STORAGE_SERVER, UPS_SERVER = "name server", "time server", "storage server", "UPS server"
+COROSYNC = "corosync link"
+QUORUM_DEVICE = "quorum device"
+FENCE_DEVICE = "fence device"
+SERVICE = "service"
+NAME_SERVER = "name server"
+TIME_SERVER = "time server"
+STORAGE_SERVER = "storage server"
+UPS_SERVER = "UPS server"
 
 
 class Server(Record):
@@ -182,12 +189,36 @@ class NodeFacts(Record):
 
 FORMATS = (1, 2)
 ADDED_FIELDS = (
-    "lock_s", "claims", "is_judged", "has_endless_locks", "missing_boolean", "is_refused_to_root", "backups_lack",
-    "unattended_upgrades", "alert_mistakes", "drbd_max_peers", "round_trips", "servers", "has_cockpit_machines",
-    "places", "secrets", "open_screens", "runs_with_open_screen", "has_libvirt_hook",
-    "has_kvm", "is_emulated", "runs_emulated", "cpu", "running_cpu", "guest_processor", "replica_disks", "media",
-    "bridges", "mislabelled", "package_manager",
-)  # fmt: skip
+    "lock_s",
+    "claims",
+    "is_judged",
+    "has_endless_locks",
+    "missing_boolean",
+    "is_refused_to_root",
+    "backups_lack",
+    "unattended_upgrades",
+    "alert_mistakes",
+    "drbd_max_peers",
+    "round_trips",
+    "servers",
+    "has_cockpit_machines",
+    "places",
+    "secrets",
+    "open_screens",
+    "runs_with_open_screen",
+    "has_libvirt_hook",
+    "has_kvm",
+    "is_emulated",
+    "runs_emulated",
+    "cpu",
+    "running_cpu",
+    "guest_processor",
+    "replica_disks",
+    "media",
+    "bridges",
+    "mislabelled",
+    "package_manager",
+)
 """What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
 
 OPTIONAL_FIELDS = ("backups_lack", "alert_mistakes", "drbd_max_peers", "round_trips", "package_manager")

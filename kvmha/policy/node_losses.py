@@ -5,11 +5,12 @@ Invariant: a guest of a node that is not fenced is never said to be off.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import level_tests
 from kvmha.policy.protection import BAD, REDUCED
 from kvmha.policy.protection.records import NodeLoss, format_first_three
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -18,8 +19,9 @@ if TYPE_CHECKING:
 RECENT_S = 24 * 3600.0
 """For so long a fencing is news: who comes in the morning learns of the night's."""
 
-EARLY_S, RECOVERY_S = 5.0, 600.0
-"""A start so long before and after a fencing belongs to it; the times are those of two nodes, in whole seconds."""
+# A start so long before and after a fencing belongs to it; the times are those of two nodes, in whole seconds.
+EARLY_S = 5.0
+RECOVERY_S = 600.0
 
 
 def list_losses(
@@ -43,9 +45,12 @@ def _describe_unfenced(snapshot: ClusterSnapshot, node: Node) -> NodeLoss:
     state = "is to be fenced" if node.is_online else "is lost"
     fencing = "its fencing has failed" if node.has_failed_fencing else "it is not known to be off"
     return NodeLoss(
-        node=node.name, level=BAD, said=f"{node.name} {state}, and {fencing}", guests=guests,
+        node=node.name,
+        level=BAD,
+        said=f"{node.name} {state}, and {fencing}",
+        guests=guests,
         outcome=f"{format_first_three(guests)} may still run there" if guests else "",
-    )  # fmt: skip
+    )
 
 
 def _describe_fenced(
@@ -61,7 +66,10 @@ def _describe_fenced(
     tests = level_tests.parse_tests(node.name, node.attributes)
     occasion = " in a test" if level_tests.is_during_test(tests, at) else ""
     return NodeLoss(
-        node=node.name, level=REDUCED if node.is_online else BAD, fenced_at=at, guests=tuple(places),
+        node=node.name,
+        level=REDUCED if node.is_online else BAD,
+        fenced_at=at,
+        guests=tuple(places),
         said=f"{node.name} was fenced{occasion}, and is {'back' if node.is_online else 'offline'}",
         outcome=f"the cluster has then started {starts}" if places else "",
-    )  # fmt: skip
+    )

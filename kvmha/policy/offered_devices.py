@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import itertools
+from typing import TYPE_CHECKING
 
 from kvmha.policy.foreign_machine import Controller
 from kvmha.policy.vmware_devices import SATA_PORTS
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 

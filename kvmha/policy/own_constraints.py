@@ -6,9 +6,12 @@ from kvmha.policy.formats import format_duration
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 
-MOVE, RESTART, DISK_COPY, SHUTDOWN, EXCLUSION, NEW_DISK = (
-    "move", "restart", "disk copy", "shutdown", "exclusion", "new disk",
-)  # fmt: skip
+MOVE = "move"
+RESTART = "restart"
+DISK_COPY = "disk copy"
+SHUTDOWN = "shutdown"
+EXCLUSION = "exclusion"
+NEW_DISK = "new disk"
 
 STAY = "failed migration"
 

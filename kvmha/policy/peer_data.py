@@ -14,16 +14,22 @@ from __future__ import annotations
 from kvmha.policy.replica import DISK_LOST, DISK_OLDER, PRIMARY, STANDALONE, Peer, Replica
 from kvmha.record import Record
 
-EQUAL, BEHIND, AHEAD, PARTED, UNSEEN, CLIENT = "equal", "behind", "ahead", "parted", "unseen", "client"
-"""How a peer's data stand to ours: the same; older than ours; newer; both written since; not known; it has none."""
+# How a peer's data stand to ours: the same; older than ours; newer; both written since; not known; it has none.
+EQUAL = "equal"
+BEHIND = "behind"
+AHEAD = "ahead"
+PARTED = "parted"
+UNSEEN = "unseen"
+CLIENT = "client"
 
 STANDINGS = (EQUAL, BEHIND, AHEAD, PARTED, UNSEEN, CLIENT)
 HARMLESS = (EQUAL, BEHIND, CLIENT)
 """Standings of a peer that holds nothing newer."""
 
-LEFT, WENT_ON = "left", "went-on"
-"""What a node tells the others through the cluster: its replica was stopped unpromoted, while all sides were connected
-and current; or it has gone on without a peer, as it does where it is promoted."""
+# What a node tells the others through the cluster: its replica was stopped unpromoted, while all sides were connected
+# and current; or it has gone on without a peer, as it does where it is promoted.
+LEFT = "left"
+WENT_ON = "went-on"
 
 SURE_AFTER_S = 10.0
 """Seconds for which a peer that was promoted must be seen alive without its connection, before it counts as one that

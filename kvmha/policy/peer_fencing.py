@@ -27,7 +27,10 @@ UNREACHABLE = 5
 PEER_IS_PRIMARY = 6
 FENCED = 7
 
-WAIT, CONSTRAIN, FENCE_PEER, GIVE_UP = "wait", "constrain", "shoot", "give up"
+WAIT = "wait"
+CONSTRAIN = "constrain"
+FENCE_PEER = "shoot"
+GIVE_UP = "give up"
 STEP_DOWN = "step down"
 CLAIM = "claim"
 

@@ -7,8 +7,8 @@ large copy or a prune, changes the room that is left, and not the growth.
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     Step = tuple[float, float]
     """Seconds, and what was added in them."""
 
-HOUR_S, DAY_S = 3600.0, 86_400.0
+HOUR_S = 3600.0
+DAY_S = 86_400.0
 
 KEPT_POINTS = 30 * 24
 """One for each hour of a month. They are counted, so that a clock that jumps ahead drops none."""
@@ -27,8 +28,9 @@ KEPT_POINTS = 30 * 24
 LONGEST_STEP_S = 2 * DAY_S
 """Two points that are further apart tell nothing: the node was off, or its clock has jumped."""
 
-RECENT_DAYS, REPEATED = 5, 3
-"""Growth counts once so many of the last days had it: one copy may run over midnight, and so be in two of them."""
+# Growth counts once so many of the last days had it: one copy may run over midnight, and so be in two of them.
+RECENT_DAYS = 5
+REPEATED = 3
 
 NEVER_S = 3650 * DAY_S
 
@@ -66,9 +68,12 @@ def _predict(points: Sequence[tuple[float, float]], room: float) -> float | None
 
 def _list_rates(steps: Sequence[Step], period_s: float) -> list[float]:
     """Return the growth per second in each whole period, in the order of the steps."""
-    rates, seconds, added = [], 0.0, 0.0
+    rates = []
+    seconds = 0.0
+    added = 0.0
     for step_s, step in steps:
-        seconds, added = seconds + step_s, added + step
+        seconds = seconds + step_s
+        added = added + step
         if seconds >= period_s:
             rates.append(added / seconds)
             seconds = added = 0.0

@@ -5,6 +5,8 @@ Invariant: a pool is well only by a sample that is whole and not old. What an ol
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.policy.pool_growth import DAY_S, HOUR_S
@@ -13,18 +15,19 @@ from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
 from kvmha.record import Record
 from kvmha.remedy import Remedy, advise, join, remedies_of
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from kvmha.policy.pools import PoolDisk
 
 BAD_PERCENT = 95.0
-REDUCED_WITHIN_S, BAD_WITHIN_S = 30 * DAY_S, 3 * DAY_S
-"""The alert rules for Prometheus have the same limits."""
+# The alert rules for Prometheus have the same limits.
+REDUCED_WITHIN_S = 30 * DAY_S
+BAD_WITHIN_S = 3 * DAY_S
 
-RENEW_S, OLD_S = 290.0, 1200.0
-"""The age at which a sample is taken again, and that at which it no longer counts."""
+# The age at which a sample is taken again, and that at which it no longer counts.
+RENEW_S = 290.0
+OLD_S = 1200.0
 
 CLOCK_STEP_S = 60.0
 """How far the clock may have been set back since a sample."""
@@ -121,19 +124,27 @@ def judge_pool(sample: PoolSample, disks: Sequence[PoolDisk], *, now: float) -> 
     problems = (*find_lack_of_room(sample, unused), *sample.problems, *_find_old_sample(sample, now))
     levels = {problem.level for problem in problems}
     state = PoolState(
-        name=sample.name, kind=sample.kind, level=next((level for level in WORST_FIRST if level in levels), WELL),
-        problems=problems, disks=len(disks), unused_disks=unused, promised=sum(disk.size for disk in disks),
-    )  # fmt: skip
+        name=sample.name,
+        kind=sample.kind,
+        level=next((level for level in WORST_FIRST if level in levels), WELL),
+        problems=problems,
+        disks=len(disks),
+        unused_disks=unused,
+        promised=sum(disk.size for disk in disks),
+    )
     if not sample.fills:
         return state
     use = max((fill.use for fill in sample.fills), key=lambda each: each.percent)
     full_in_s = min((fill.full_in_s for fill in sample.fills if fill.full_in_s is not None), default=None)
     return state.replace(
-        size=use.size, used=use.used, used_percent=round(use.percent, 2), full_in_s=full_in_s,
+        size=use.size,
+        used=use.used,
+        used_percent=round(use.percent, 2),
+        full_in_s=full_in_s,
         metadata_percent=max(fill.use.metadata_percent for fill in sample.fills) if sample.kind == "drbd" else None,
         is_growth_known=full_in_s is not None or all(fill.is_growth_known for fill in sample.fills),
         measured_at=min(fill.at for fill in sample.fills),
-    )  # fmt: skip
+    )
 
 
 def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[PoolProblem]:
@@ -144,7 +155,8 @@ def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[Poo
         return
     use = fill.use
     is_metadata = use.metadata_percent >= use.percent > 0
-    said = f"{use.percent:.0f} % {'of the metadata ' * is_metadata}used{f' on {use.node}' if use.node else ''}"
+    part = "of the metadata " if is_metadata else ""
+    said = f"{use.percent:.0f} % {part}used{f' on {use.node}' if use.node else ''}"
     if fill.full_in_s:
         said += f", full in {format_time_left(fill.full_in_s)}"
     if level == BAD:

@@ -17,8 +17,13 @@ if TYPE_CHECKING:
 
     from kvmha.policy.pools import PoolDisk
 
-USED, USED_AGAIN, NOT_KNOWN, UNUSED, KEPT, DELETE = "used", "used again", "not known", "unused", "kept", "delete"
-"""What is found of a disk. Its seven days end if it is used again, begin if it is unused, and run while it is kept."""
+# What is found of a disk. Its seven days end if it is used again, begin if it is unused, and run while it is kept.
+USED = "used"
+USED_AGAIN = "used again"
+NOT_KNOWN = "not known"
+UNUSED = "unused"
+KEPT = "kept"
+DELETE = "delete"
 
 LEFT_OVER = "left over"
 """A deleted disk whose last replica waits for its node."""

@@ -11,11 +11,15 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-MAKING, MADE, READY, DELETING = "making", "made", "ready", "deleting"
-"""The states of a disk: its name is taken; it is there, and a command still works on it; that has ended; it goes."""
+# The states of a disk: its name is taken; it is there, and a command still works on it; that has ended; it goes.
+MAKING = "making"
+MADE = "made"
+READY = "ready"
+DELETING = "deleting"
 
-MISSING, TOO_SMALL = "missing", "too-small"
-"""What is wrong with the replica of a node that was absent when its disk was made, or grown."""
+# What is wrong with the replica of a node that was absent when its disk was made, or grown.
+MISSING = "missing"
+TOO_SMALL = "too-small"
 
 REPLICA_WORK = "site"
 """The work of a disk that is part of a replica at a second site."""

@@ -2,35 +2,82 @@
 
 from __future__ import annotations
 
-TYPE_CHECKING = False
+from typing import TYPE_CHECKING
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
 BMC_AGENTS = (
-    "fence_ipmilan", "fence_idrac", "fence_ilo4", "fence_ilo5", "fence_imm", "fence_redfish", "fence_ipmilanplus",
-)  # fmt: skip
+    "fence_ipmilan",
+    "fence_idrac",
+    "fence_ilo4",
+    "fence_ilo5",
+    "fence_imm",
+    "fence_redfish",
+    "fence_ipmilanplus",
+)
 """Fence agents of controllers that live on the server's own power."""
 
 POWER_AGENTS = (
-    *BMC_AGENTS, "fence_apc", "fence_apc_snmp", "fence_cyberpower_ssh", "fence_drac5", "fence_eaton_snmp", "fence_ilo",
-    "fence_ilo2", "fence_ilo3", "fence_pve", "fence_raritan", "fence_vbox", "fence_virsh", "fence_virt",
-    "fence_vmware_rest", "fence_vmware_soap", "fence_wti", "fence_xvm",
-)  # fmt: skip
+    *BMC_AGENTS,
+    "fence_apc",
+    "fence_apc_snmp",
+    "fence_cyberpower_ssh",
+    "fence_drac5",
+    "fence_eaton_snmp",
+    "fence_ilo",
+    "fence_ilo2",
+    "fence_ilo3",
+    "fence_pve",
+    "fence_raritan",
+    "fence_vbox",
+    "fence_virsh",
+    "fence_virt",
+    "fence_vmware_rest",
+    "fence_vmware_soap",
+    "fence_wti",
+    "fence_xvm",
+)
 """Fence agents that take a node's power and can give it back. Others merely cut it off from its disks or its network,
 and a node that is let in again without having booted goes on writing.
 """
 
 CONTROLLER_AGENTS = (
-    *BMC_AGENTS, "fence_alom", "fence_amt", "fence_amt_ws", "fence_drac", "fence_drac5", "fence_ilo", "fence_ilo2",
-    "fence_ilo3", "fence_ilo3_ssh", "fence_ilo4_ssh", "fence_ilo5_ssh", "fence_ilo_mp", "fence_ilo_ssh", "fence_rsa",
-    "fence_rsb", "external/ipmi",
-)  # fmt: skip
+    *BMC_AGENTS,
+    "fence_alom",
+    "fence_amt",
+    "fence_amt_ws",
+    "fence_drac",
+    "fence_drac5",
+    "fence_ilo",
+    "fence_ilo2",
+    "fence_ilo3",
+    "fence_ilo3_ssh",
+    "fence_ilo4_ssh",
+    "fence_ilo5_ssh",
+    "fence_ilo_mp",
+    "fence_ilo_ssh",
+    "fence_rsa",
+    "fence_rsb",
+    "external/ipmi",
+)
 """The fence agents of all management controllers. POWER_AGENTS does not grow with them: that would change devices."""
 
 STRIP_AGENTS = (
-    "fence_apc", "fence_apc_snmp", "fence_cyberpower_ssh", "fence_eaton_snmp", "fence_eaton_ssh", "fence_emerson",
-    "fence_eps", "fence_ipdu", "fence_netio", "fence_raritan", "fence_raritan_px3", "fence_tripplite_snmp", "fence_wti",
-)  # fmt: skip
+    "fence_apc",
+    "fence_apc_snmp",
+    "fence_cyberpower_ssh",
+    "fence_eaton_snmp",
+    "fence_eaton_ssh",
+    "fence_emerson",
+    "fence_eps",
+    "fence_ipdu",
+    "fence_netio",
+    "fence_raritan",
+    "fence_raritan_px3",
+    "fence_tripplite_snmp",
+    "fence_wti",
+)
 """Fence agents of power strips: each switches one cable."""
 
 SBD_AGENTS = ("fence_sbd", "external/sbd")

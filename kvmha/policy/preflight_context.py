@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.migration_path import MigrationPath
 from kvmha.policy.processors import CpuComparison
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.migration_devices import GuestDevice, MigrationReason
 
-SAME, MORE, LESS = "identical", "superset", "incompatible"
-"""libvirt's answers to whether a host has a processor's features (virCPUCompareResult)."""
+# libvirt's answers to whether a host has a processor's features (virCPUCompareResult).
+SAME = "identical"
+MORE = "superset"
+LESS = "incompatible"
 
 TOUCHES = "others-touched"
 """The code of what the cluster does to other resources for a move."""

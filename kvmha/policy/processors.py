@@ -11,10 +11,14 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-KVM, EMULATED = "kvm", "qemu"
-"""The types of a domain."""
+# The types of a domain.
+KVM = "kvm"
+EMULATED = "qemu"
 
-CUSTOM, HOST_MODEL, PASSTHROUGH, MAXIMUM = "custom", "host-model", "host-passthrough", "maximum"
+CUSTOM = "custom"
+HOST_MODEL = "host-model"
+PASSTHROUGH = "host-passthrough"
+MAXIMUM = "maximum"
 
 UNCHECKED_MODES = (PASSTHROUGH, MAXIMUM)
 """The guest has whatever its present host has, also after a migration, which neither libvirt nor QEMU checks."""
@@ -79,7 +83,8 @@ def list_features(cpu: Cpu, of_model: Iterable[str]) -> set[str]:
 
 def list_comparable(first: NodeProcessor, second: NodeProcessor) -> tuple[set[str], set[str]]:
     """Return the features of two nodes; without the parts of nested virtualisation if one libvirt cannot name them."""
-    one, other = set(first.features), set(second.features)
+    one = set(first.features)
+    other = set(second.features)
     if first.libvirt_version != second.libvirt_version and "vmx" in one & other:
         parts = [{name for name in each if name.startswith("vmx-")} for each in (one, other)]
         if not all(parts):
@@ -94,14 +99,17 @@ def compare(guest: Cpu, source: NodeProcessor, target: NodeProcessor) -> CpuComp
     model, such as ht and topoext, and that no host-model lists.
     """
     here, there = list_comparable(source, target)
-    is_named, is_unchecked = guest.mode == CUSTOM, guest.mode in UNCHECKED_MODES
+    is_named = guest.mode == CUSTOM
+    is_unchecked = guest.mode in UNCHECKED_MODES
     used = (
         here & list_features(guest, source.model_features.get(guest.model, ())) if is_named else here - {NEVER_MIGRATES}
     )
-    ours, theirs = source.host_model.vendor, target.host_model.vendor
+    ours = source.host_model.vendor
+    theirs = target.host_model.vendor
     other_vendor = theirs if ours != theirs and source.kind == KVM else ""
     lacks = [f"the vendor {ours}"] if other_vendor and (guest.vendor or not is_named) else []
-    lacks += [f"the model {guest.model}"] * (is_named and guest.model in set(source.models) - set(target.models))
+    if is_named and guest.model in set(source.models) - set(target.models):
+        lacks.append(f"the model {guest.model}")
     adds = tuple(sorted(there - here - {NEVER_MIGRATES})) if is_unchecked else ()
     is_same = source.host_model.model == target.host_model.model
     is_updated = is_same and bool(adds) and all(name in OF_UPDATES or name.endswith("-no") for name in adds)

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import math
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.disk_pieces import count_pieces, piece_index, piece_size
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
@@ -22,7 +22,8 @@ UUID = re.compile(r"[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}")
 TARGET = re.compile(r"(fd|hd|sd|vd|xvd|ubd|nvme)[A-Za-z0-9_]{1,16}")
 PIECE = re.compile(r"/\w+/[0-9a-f]{6}/[0-9a-f]{2}", re.ASCII)
 
-LARGEST_DISK, MOST_DISKS = 64 << 40, 256
+LARGEST_DISK = 64 << 40
+MOST_DISKS = 256
 
 LATEST = 1e11
 """No clock, however wrong, tells a later time."""
@@ -74,7 +75,8 @@ def count_data(backup: Backup, target: str) -> int:
 
 def parse_pieces(paths: Iterable[str], target: str, disk_size: int) -> set[int]:
     """Return the numbers of a disk's pieces among the paths of files. Raises ValueError for another file there."""
-    pieces, count = set(), count_pieces(disk_size)
+    pieces = set()
+    count = count_pieces(disk_size)
     for path in paths:
         if path == f"/{target}" or path.startswith(f"/{target}/"):
             if not PIECE.fullmatch(path) or piece_index(path) >= count:
@@ -85,7 +87,8 @@ def parse_pieces(paths: Iterable[str], target: str, disk_size: int) -> set[int]:
 
 def plan_change(old: Collection[int], old_size: int, new: Collection[int], new_size: int) -> DiskChange:
     """Return the change that replaces these pieces of one backup by those of another, of disks of these sizes."""
-    before, after = _locate(old, old_size), _locate(new, new_size)
+    before = _locate(old, old_size)
+    after = _locate(new, new_size)
     return DiskChange(
         pieces=frozenset(new),
         zeros=_subtract(before, after),
@@ -102,7 +105,8 @@ def _locate(pieces: Collection[int], disk_size: int) -> list[tuple[int, int]]:
 
 def _subtract(parts: list[tuple[int, int]], others: list[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
     """Return start and length of what lies in some parts, and in none of the others."""
-    rest, place = [], 0
+    rest = []
+    place = 0
     for start, end in parts:
         while start < end:
             while place < len(others) and others[place][1] <= start:

@@ -5,17 +5,21 @@ Invariant: a guest of which neither is known is never said to keep its promise.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.median import median
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from kvmha.policy.guest_needs import GuestNeeds
     from kvmha.policy.protection import GuestProtection
 
-KEEPS, BREAKS, UNKNOWN, NOT_PROMISED = "keeps", "breaks", "unknown", "nothing promised"
+KEEPS = "keeps"
+BREAKS = "breaks"
+UNKNOWN = "unknown"
+NOT_PROMISED = "nothing promised"
 
 CONTRADICTION_RATIO = 1.5
 """Ratio from which on a measurement contradicts the prediction."""
@@ -137,10 +141,15 @@ def find_newly_broken(
         before = known.get(entry.guest)
         if entry.verdict != BREAKS:
             continue
-        is_worse = before is None or before.verdict != BREAKS or (
-            entry.foretold_s is not None and before.foretold_s is not None
-            and entry.foretold_s > before.foretold_s * WORSE_RATIO
-        )  # fmt: skip
+        is_worse = (
+            before is None
+            or before.verdict != BREAKS
+            or (
+                entry.foretold_s is not None
+                and before.foretold_s is not None
+                and entry.foretold_s > before.foretold_s * WORSE_RATIO
+            )
+        )
         if is_worse:
             broken.append((entry, before))
     return tuple(broken)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import action_times, fencing_levels, timing
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -17,8 +18,9 @@ NOTICED_S = 2.9
 WORTHWHILE_S = 0.5
 """Less is not worth a change."""
 
-SLOW_RATIO, SLOW_S = 1.5, 1.0
-"""From which ratio and difference on something took longer than usual."""
+# From which ratio and difference on something took longer than usual.
+SLOW_RATIO = 1.5
+SLOW_S = 1.0
 
 
 def find_savings(snapshot: ClusterSnapshot, node: str, phases: Mapping[str, float]) -> tuple[str, ...]:

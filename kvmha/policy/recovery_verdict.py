@@ -6,10 +6,11 @@ guest that runs has one. So a setting that no point knows of cannot hide.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.protection import BAD, NOT_BACK, ROOM, UNKNOWN, WELL, ProtectionPoint
 from kvmha.remedy import advise, join, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -5,9 +5,10 @@ Invariant: a rename moves the backups of one UUID, and never those of another gu
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
@@ -35,9 +36,10 @@ def follow_renames(backups: Sequence[Backup], renames: Iterable[Rename]) -> list
     for rename in sorted(renames, key=lambda each: each.at):
         named = [place for place, each in enumerate(backups) if names[place] == rename.old and each.at < rename.at]
         uuid = rename.uuid or _infer_uuid(rename, [backups[place] for place in named], backups)
-        for place in named if uuid is not None else ():
-            if is_same_guest(backups[place].uuid, uuid or ""):
-                names[place] = rename.new
+        if uuid is not None:
+            for place in named:
+                if is_same_guest(backups[place].uuid, uuid or ""):
+                    names[place] = rename.new
     return [
         backup if name == backup.guest else backup.replace(guest=name, made_as=backup.guest)
         for backup, name in zip(backups, names)

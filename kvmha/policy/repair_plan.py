@@ -6,16 +6,19 @@ node's replica of its base, and how much of that DRBD has to overwrite shows onl
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
     from kvmha.policy.pools import PoolDisk
 
-MAKE, WAIT, NO_ROOM = "make", "wait", "no room"
-"""WAIT is for the end of other copies: of its base, or of those that may take less room than is kept for them."""
+# WAIT is for the end of other copies: of its base, or of those that may take less room than is kept for them.
+MAKE = "make"
+WAIT = "wait"
+NO_ROOM = "no room"
 
 
 class LackingReplica(Record):
@@ -37,8 +40,9 @@ def find_base(disk: PoolDisk, others: Collection[PoolDisk]) -> PoolDisk | None:
     if not disk.origin.startswith("/dev/drbd"):
         return None
     older = [each for each in others if each.minor < disk.minor and each.size <= disk.size]
-    return min((each for each in older if disk.origin in (each.source, each.origin)), key=lambda each: each.minor,
-               default=None)  # fmt: skip
+    return min(
+        (each for each in older if disk.origin in (each.source, each.origin)), key=lambda each: each.minor, default=None
+    )
 
 
 def estimate_room(disks: Collection[PoolDisk], used: Mapping[str, int], pool_used: int) -> int:
@@ -46,7 +50,8 @@ def estimate_room(disks: Collection[PoolDisk], used: Mapping[str, int], pool_use
 
     A clone that follows its origin shares what it shares now, but begins only if all its data would fit.
     """
-    shared, copied = [0], 0
+    shared = [0]
+    copied = 0
     for disk in (disk for disk in disks if disk.origin.startswith("/dev/drbd")):
         base = find_base(disk, disks)
         if base is not None and base.source == disk.origin:
@@ -79,5 +84,6 @@ def plan_repair(
             continue
         has_base = bool(replica.base) and verdicts.get(replica.base) != NO_ROOM
         verdicts[name] = WAIT if has_base and replica.base not in current else MAKE
-        room, is_copying = room - replica.used, is_copying or has_base
+        room = room - replica.used
+        is_copying = is_copying or has_base
     return verdicts

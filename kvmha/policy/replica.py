@@ -9,11 +9,16 @@ from __future__ import annotations
 from kvmha import DUAL_PRIMARY_MARKS
 from kvmha.record import Record
 
-PRIMARY, SECONDARY = "Primary", "Secondary"
-"""DRBD's own words for the promoted and the unpromoted role."""
+# DRBD's own words for the promoted and the unpromoted role.
+PRIMARY = "Primary"
+SECONDARY = "Secondary"
 
-UP_TO_DATE, CONSISTENT, OUTDATED, INCONSISTENT = "UpToDate", "Consistent", "Outdated", "Inconsistent"
-DISKLESS, UNKNOWN = "Diskless", "DUnknown"
+UP_TO_DATE = "UpToDate"
+CONSISTENT = "Consistent"
+OUTDATED = "Outdated"
+INCONSISTENT = "Inconsistent"
+DISKLESS = "Diskless"
+UNKNOWN = "DUnknown"
 DISK_PASSING = ("Attaching", "Detaching", "Negotiating")
 """States of a disk that say nothing yet of its data."""
 DISK_LOST = (DISKLESS, "Failed", "Detaching")
@@ -21,13 +26,16 @@ DISK_LOST = (DISKLESS, "Failed", "Detaching")
 DISK_OLDER = (OUTDATED, INCONSISTENT)
 """States that DRBD gives a disk only if another one is known to be newer."""
 
-CONNECTED, STANDALONE = "Connected", "StandAlone"
+CONNECTED = "Connected"
+STANDALONE = "StandAlone"
 IN_STEP = ("Established", "VerifyS", "VerifyT")
 """States of a replication that copies every write; the last two compare the disks beside it."""
 RESYNC_STARTING = ("WFBitMapS", "WFBitMapT", "WFSyncUUID", "StartingSyncS", "StartingSyncT")
 """States before a resynchronisation, in which either side may still refuse it."""
 
-WELL, REDUCED, FAILED = "well", "reduced", "failed"
+WELL = "well"
+REDUCED = "reduced"
+FAILED = "failed"
 
 
 def dual_primary_mark(resource: str) -> str:

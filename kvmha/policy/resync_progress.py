@@ -30,7 +30,8 @@ def measure_resync(samples: tuple[ResyncSample, ...], *, total_kib: float | None
     """Return the progress of a resynchronisation from some samples, the last of which is the present."""
     last = samples[-1]
     first = next(sample for sample in samples if last.at - sample.at <= WINDOW_S)
-    moved, took = first.remaining_kib - last.remaining_kib, last.at - first.at
+    moved = first.remaining_kib - last.remaining_kib
+    took = last.at - first.at
     speed = moved / took if moved > 0 and took > 0 else None
     return ResyncProgress(
         remaining_kib=last.remaining_kib,

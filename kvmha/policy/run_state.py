@@ -5,17 +5,27 @@ Invariant: a guest that the cluster is starting, stopping or migrating has a sec
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import guest_state
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from kvmha.policy.guest import GuestState
 
-RUNNING, STOPPED, FAILED, LOST, BLOCKED = "running", "stopped", "failed", "lost", "blocked"
-PAUSED, ASLEEP, FROZEN, CRASHED, WAITING, GONE = "paused", "asleep", "frozen", "crashed", "waiting", "gone"
+RUNNING = "running"
+STOPPED = "stopped"
+FAILED = "failed"
+LOST = "lost"
+BLOCKED = "blocked"
+PAUSED = "paused"
+ASLEEP = "asleep"
+FROZEN = "frozen"
+CRASHED = "crashed"
+WAITING = "waiting"
+GONE = "gone"
 TWICE = "twice"
 
 STANDSTILLS = (PAUSED, ASLEEP, FROZEN, CRASHED, WAITING)
@@ -24,9 +34,12 @@ STANDSTILLS = (PAUSED, ASLEEP, FROZEN, CRASHED, WAITING)
 BY_LIBVIRT = {"paused": PAUSED, "pmsuspended": ASLEEP, "crashed": CRASHED}
 
 BY_MONITOR = {
-    " is frozen": FROZEN, " is paused": PAUSED, " is suspended": ASLEEP, " is crashed": CRASHED,
+    " is frozen": FROZEN,
+    " is paused": PAUSED,
+    " is suspended": ASLEEP,
+    " is crashed": CRASHED,
     " still waits for": WAITING,
-}  # fmt: skip
+}
 """By the words after the guest's name in a monitor's exit reason."""
 
 IN_TRANSIT = ("migration", "post-copy", "post-copy failed", "starting up")
@@ -78,7 +91,8 @@ class ClusterGuest(Record):
 
 def find_copies(guest: ClusterGuest, answers: LibvirtAnswers) -> tuple[str, ...]:
     """Return the nodes that run a guest: by their libvirt, and by the cluster where that has not answered."""
-    is_seen, copies = guest.name in answers.copies, answers.copies.get(guest.name, {})
+    is_seen = guest.name in answers.copies
+    copies = answers.copies.get(guest.name, {})
     seen = [
         node
         for node, state in copies.items()

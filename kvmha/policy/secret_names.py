@@ -5,9 +5,20 @@ from __future__ import annotations
 import re
 
 SECRET_PARTS = (
-    "pass", "secret", "token", "kg", "community", "snmp_auth", "snmp_priv", "apikey", "api_key", "access_key",
-    "private_key", "session_key", "pwd",
-)  # fmt: skip
+    "pass",
+    "secret",
+    "token",
+    "kg",
+    "community",
+    "snmp_auth",
+    "snmp_priv",
+    "apikey",
+    "api_key",
+    "access_key",
+    "private_key",
+    "session_key",
+    "pwd",
+)
 """What the names of such parameters contain; those of fence-agents 4.16 are all covered."""
 
 HIDDEN = "..."

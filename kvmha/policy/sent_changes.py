@@ -10,6 +10,7 @@ import base64
 import json
 import re
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.policy.disk_pieces import count_pieces, piece_size, touched_pieces
 from kvmha.policy.pulled_backups import backup_error
@@ -17,7 +18,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
@@ -100,7 +100,8 @@ def unpack(text: str, limit: int) -> bytes:
 
 def unpack_parts(piece: SentPiece) -> Iterator[tuple[bytes, int]]:
     """Yield the written parts of a piece that ``plan_received`` has passed, with their offsets. Raises ValueError."""
-    size, place = sum(length for _start, length in piece.parts), 0
+    size = sum(length for _start, length in piece.parts)
+    place = 0
     data = unpack(piece.data, size)
     if len(data) != size:
         raise ValueError("the received data are damaged")
@@ -123,7 +124,8 @@ def split_parts(
     for start, length in changed:
         for index in touched_pieces([(start, length)], disk_size) & by_piece.keys():
             first, size = locate_piece(index, disk_size)
-            begin, end = max(start, first), min(start + length, first + size)
+            begin = max(start, first)
+            end = min(start + length, first + size)
             by_piece[index].append((begin, end - begin))
     return by_piece
 

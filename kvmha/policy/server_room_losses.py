@@ -6,12 +6,13 @@ another one may be lost.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import failover, placement, server_rooms
 from kvmha.policy.protection import REDUCED, UNKNOWN, WELL, ProtectionPoint
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.server_rooms import ServerRooms
@@ -62,7 +63,8 @@ def make_points(snapshot: ClusterSnapshot) -> tuple[ProtectionPoint, ...]:
 def _judge_loss(
     snapshot: ClusterSnapshot, cluster: placement.PlacementCluster, rooms: ServerRooms, room: str
 ) -> ServerRoomLoss:
-    loss, without = ServerRoomLoss(server_room=room, is_survived=False), f"without {rooms.describe(room)}"
+    loss = ServerRoomLoss(server_room=room, is_survived=False)
+    without = f"without {rooms.describe(room)}"
     details = advise(("kvmha", "whatif", "lose-room", room), "shows what would happen")
     if room not in cluster.server_rooms:
         return loss.replace(is_by_design=True, said=f"{without} the rest never has quorum", remedy=QUORUM_REMEDY)

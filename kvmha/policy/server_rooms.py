@@ -6,18 +6,20 @@ server room, and is lost with it.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import quorum
 from kvmha.policy.failover import FailureEvent, quorum_settings
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
-ATTRIBUTE, DEVICE_ATTRIBUTE = "server-room", "quorum-device-room"
-"""The node attributes with the server room of that node, and with that of the quorum device."""
+# The node attributes with the server room of that node, and with that of the quorum device.
+ATTRIBUTE = "server-room"
+DEVICE_ATTRIBUTE = "quorum-device-room"
 
 FENCING_REMEDY = "add sbd as the last fencing level: on a disk at a third place, or by watchdog with a quorum device"
 

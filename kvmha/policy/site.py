@@ -16,11 +16,13 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-REPLICA, TAKING, TAKEN, RETURNING = "replica", "taking", "taken", "returning"
-"""The states of a guest at the standby: it is at home; a switch has begun; it runs here; it is on its way back.
-
-Only in the first are its disks brought up to date by a pull.
-"""
+# The states of a guest at the standby: it is at home; a switch has begun; it runs here; it is on its way back.
+#
+# Only in the first are its disks brought up to date by a pull.
+REPLICA = "replica"
+TAKING = "taking"
+TAKEN = "taken"
+RETURNING = "returning"
 
 
 class SiteSettings(Record):
@@ -188,7 +190,8 @@ def describe_pulled(state: SiteState) -> tuple[dict[str, tuple[str, ...]], float
 def format_slow_line(state: SiteState) -> str:
     """Return that the guests change more than the line carries, with both rates; nothing if they do not."""
     changing = (each for each in state.replicas.values() if each.state == REPLICA and not each.removed_at)
-    change_rate, line_rate = sum(replica.change_rate for replica in changing), state.pull.line_rate
+    change_rate = sum(replica.change_rate for replica in changing)
+    line_rate = state.pull.line_rate
     if not 0 < line_rate < change_rate:
         return ""
     changes, carries = (format_bytes(round(rate * 3600)) for rate in (change_rate, line_rate))

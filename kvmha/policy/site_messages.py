@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import math
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.site_switch import Absence, Taken
 from kvmha.record import Record, plain
 from kvmha.remedy import Remedy
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import TypeVar
@@ -23,9 +23,16 @@ FORMAT = 1
 TAKEN_GUESTS = "taken"
 """The only question that a standby answers."""
 
-CLOCK, GUESTS, CHECK_LEAVE, BACK_UP, LEAVE = "clock", "guests", "check-leave", "back-up", "leave"
-CHECK_RETURN, WRITE, RESUME, TELL = "check-return", "write", "resume", "tell"
-"""What a home is asked: see ``site.home``. By the last, one of its nodes passes on what the standby has taken."""
+CLOCK = "clock"
+GUESTS = "guests"
+CHECK_LEAVE = "check-leave"
+BACK_UP = "back-up"
+LEAVE = "leave"
+# What a home is asked: see site.home. By the last, one of its nodes passes on what the standby has taken.
+CHECK_RETURN = "check-return"
+WRITE = "write"
+RESUME = "resume"
+TELL = "tell"
 
 TEXT_LIMIT = 500
 

@@ -6,6 +6,7 @@ Functions take backups in the order in which they were made.
 from __future__ import annotations
 
 import uuid as uuids
+from typing import TYPE_CHECKING
 
 from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import is_past
@@ -13,7 +14,6 @@ from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_switch import is_done
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
@@ -94,7 +94,8 @@ def is_backward(replica: Replica, backups: Sequence[Backup], new: Backup) -> boo
 
 def list_backdated(backups: Sequence[Backup]) -> list[Backup]:
     """Return the copies, given in the order in which they came, that are dated before one that came earlier."""
-    latest, backdated = 0.0, []
+    latest = 0.0
+    backdated = []
     for backup in (backup for backup in backups if backup.pulled_at):
         backdated += [backup] if backup.at < latest else []
         latest = max(latest, backup.at)

@@ -15,7 +15,9 @@ if TYPE_CHECKING:
 
     R = TypeVar("R", bound=Record)
 
-REPLICA, MOVED, PULL = "kvmha-replica-", "kvmha-moved-", "kvmha-pull"
+REPLICA = "kvmha-replica-"
+MOVED = "kvmha-moved-"
+PULL = "kvmha-pull"
 
 FORMAT = 1
 

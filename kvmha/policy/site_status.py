@@ -5,6 +5,8 @@ Invariant: a replica of which nothing tells that it may be old is overdue like a
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import backup_plan, backup_records, backup_upkeep, disk_marks, site, site_switch, units
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_bytes, format_count
@@ -13,7 +15,6 @@ from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, form
 from kvmha.record import Record
 from kvmha.remedy import advise, join, with_condition, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -130,7 +131,8 @@ def judge_standby(
 
     ``guests`` are the names of the site's resources, where they are known.
     """
-    pull, rehearse_s = state.pull, units.parse_duration(settings.rehearse)
+    pull = state.pull
+    rehearse_s = units.parse_duration(settings.rehearse)
     kept_up = [each for each in state.replicas.values() if each.state == REPLICA and not each.removed_at]
     change_rate = sum(replica.change_rate for replica in kept_up)
     # Guests are pulled one after the other, so each may wait for the changes of all.
@@ -155,20 +157,34 @@ def judge_standby(
     if pull.upkeep.failure and not damage:
         problems.append(f"the maintenance of the backups fails: {pull.upkeep.failure}")
     return SiteStatus(
-        at=now, of=settings.of or "", replicas=replicas, pull_age_s=max(now - pull.at, 0.0) if pull.at else None,
-        pull_failure=pull.failure, is_pull_failing=is_failing, line_rate=pull.line_rate or None,
-        change_rate=change_rate or None, damage=damage, problems=tuple(problems),
+        at=now,
+        of=settings.of or "",
+        replicas=replicas,
+        pull_age_s=max(now - pull.at, 0.0) if pull.at else None,
+        pull_failure=pull.failure,
+        is_pull_failing=is_failing,
+        line_rate=pull.line_rate or None,
+        change_rate=change_rate or None,
+        damage=damage,
+        problems=tuple(problems),
         twice=tuple(name for name in sorted(records) if _is_twice(records[name])),
         one_site=tuple(name for name in sorted(records) if _is_at_one_site(records[name], now)),
-    )  # fmt: skip
+    )
 
 
 def judge_home(
-    settings: SiteSettings, stopped: Iterable[str], running: Iterable[str], *, now: float,
-    absences: Iterable[Absence] = (), watch: Watch | None = None,
-) -> SiteStatus:  # fmt: skip
+    settings: SiteSettings,
+    stopped: Iterable[str],
+    running: Iterable[str],
+    *,
+    now: float,
+    absences: Iterable[Absence] = (),
+    watch: Watch | None = None,
+) -> SiteStatus:
     """Return the status of the guests' home; ``stopped`` are the guests that it is to keep stopped for the standby."""
-    standby, given, records = settings.standby or "", set(stopped), tuple(absences)
+    standby = settings.standby or ""
+    given = set(stopped)
+    records = tuple(absences)
     still_here = given.intersection(running)
     away = tuple(sorted(given - still_here))
     # A record has the guest's name at the standby. Here that may be the name of another guest.
@@ -235,11 +251,15 @@ def overdue_after_s(replica: Replica, load: float) -> float:
 
 
 def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, load: float) -> ReplicaStatus:
-    guest, rehearsal = replica.guest, replica.rehearsal
+    guest = replica.guest
+    rehearsal = replica.rehearsal
     status = ReplicaStatus(
-        guest=guest, state=replica.state, rehearsal=rehearsal, is_removed=bool(replica.removed_at),
+        guest=guest,
+        state=replica.state,
+        rehearsal=rehearsal,
+        is_removed=bool(replica.removed_at),
         rehearsal_age_s=None if rehearsal is None else max(now - rehearsal.at, 0.0),
-    )  # fmt: skip
+    )
     if _is_twice(replica):
         return status.replace(
             said="at both sites", level=BAD, problems=(site_switch.format_twice(guest, site_switch.THIS_SITE),)
@@ -270,8 +290,9 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
     status = status.replace(age_s=age_s, said="no site replica yet" if age_s is None else f"{format_loss(age_s)} old")
     status = status.replace(
         comparison_age_s=max(now - replica.compared_at, 0.0) if replica.compared_at and replica.backup else None,
-        damage=replica.damage, mended_age_s=max(now - replica.mended_at, 0.0) if replica.mended_at else None,
-    )  # fmt: skip
+        damage=replica.damage,
+        mended_age_s=max(now - replica.mended_at, 0.0) if replica.mended_at else None,
+    )
     if replica.removed_at:
         removed = with_remedy(
             f"removed at home {format_age(now - replica.removed_at)}",
@@ -316,7 +337,8 @@ def _judge_gone(status: ReplicaStatus) -> ReplicaStatus:
 
 def _judge_failed_switch(status: ReplicaStatus, replica: Replica, pull: Pull, now: float, load: float) -> ReplicaStatus:
     """Add the age of a replica whose switch has begun long ago: its guest may run at home."""
-    age_s, limit_s = site.age_s(replica, pull, now), overdue_after_s(replica, load)
+    age_s = site.age_s(replica, pull, now)
+    limit_s = overdue_after_s(replica, load)
     if not replica.backup or not replica.switched_at or now - replica.switched_at < PULL_WAIT_S:
         return status
     status = status.replace(

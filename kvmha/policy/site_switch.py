@@ -18,14 +18,19 @@ if TYPE_CHECKING:
 
     from kvmha.policy.site import Replica
 
-STARTED, SERVED, STOPPING, RELEASED, UNDONE = "started", "served", "stopping", "released", "undone"
-"""The stages of a guest at the standby: it was started here; it has answered; its last backup has begun; the standby
-has given it up, with that backup; or has given it up without having run it."""
+# The stages of a guest at the standby: it was started here; it has answered; its last backup has begun; the standby
+# has given it up, with that backup; or has given it up without having run it.
+STARTED = "started"
+SERVED = "served"
+STOPPING = "stopping"
+RELEASED = "released"
+UNDONE = "undone"
 
 GIVEN_UP = (RELEASED, UNDONE)
 
-HOME, STANDBY = "home", "standby"
-"""Whose data a guest goes on from after a way back. The other site keeps its own in a protected backup."""
+# Whose data a guest goes on from after a way back. The other site keeps its own in a protected backup.
+HOME = "home"
+STANDBY = "standby"
 
 WATCH = "/var/lib/kvmha/site/watch.json"
 
@@ -112,9 +117,13 @@ def choose_turn(now: float, *earlier: int) -> int:
 def name_taken(replica: Replica) -> Taken:
     """Return how the standby names a guest to its home."""
     return Taken(
-        guest=replica.guest, uuid=replica.uuid, turn=replica.turn, at=replica.at, is_after_loss=replica.is_after_loss,
+        guest=replica.guest,
+        uuid=replica.uuid,
+        turn=replica.turn,
+        at=replica.at,
+        is_after_loss=replica.is_after_loss,
         since=replica.switched_at,
-    )  # fmt: skip
+    )
 
 
 def find_departure(absence: Absence) -> float:

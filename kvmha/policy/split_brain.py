@@ -70,7 +70,12 @@ class SplitReplica(Record):
         return STANDALONE in self.connections
 
 
-SAME, AHEAD, BEHIND, PARTED, UNRELATED, UNSEEN = "same", "ahead", "behind", "parted", "unrelated", "unseen"
+SAME = "same"
+AHEAD = "ahead"
+BEHIND = "behind"
+PARTED = "parted"
+UNRELATED = "unrelated"
+UNSEEN = "unseen"
 
 
 def why_not_resync(known: PeerDataAccount, name: str, *, is_target: bool) -> str | None:
@@ -114,7 +119,8 @@ def _compare_generation(mine: str, my_base: str, theirs: str, their_base: str) -
     """Compare two generations: one that was written alone keeps, as its base, the last one that both had."""
     if mine == theirs:
         return SAME
-    is_base, is_their_base = bool(my_base.strip("0")), bool(their_base.strip("0"))
+    is_base = bool(my_base.strip("0"))
+    is_their_base = bool(their_base.strip("0"))
     if is_base and is_their_base and my_base == their_base:
         return PARTED
     if is_base and my_base == theirs:

@@ -11,7 +11,9 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
-ACTIVE, ABSENT, UNKNOWN = "active", "absent", "unknown"
+ACTIVE = "active"
+ABSENT = "absent"
+UNKNOWN = "unknown"
 ANSWERS = (ACTIVE, ABSENT, UNKNOWN)
 
 QEMU_BASE_KIB = 96 * 1024
@@ -115,7 +117,8 @@ def memory_error(memory: MemoryNeed, guest: str, node: str) -> str | None:
     """Return why the memory does not suffice for the start, or None."""
     if memory.need_kib <= memory.free_kib - memory.promised_kib:
         return None
-    need, free = _kib_to_mib(memory.need_kib), max(memory.free_kib - memory.promised_kib, 0) // KIB_PER_MIB
+    need = _kib_to_mib(memory.need_kib)
+    free = max(memory.free_kib - memory.promised_kib, 0) // KIB_PER_MIB
     if memory.page_kib:
         place = f"NUMA node {','.join(map(str, memory.numa_nodes))} of {node}" if memory.numa_nodes else node
         size = f"{memory.page_kib // KIB_PER_MIB} MiB" if memory.page_kib >= KIB_PER_MIB else f"{memory.page_kib} KiB"

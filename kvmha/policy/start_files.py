@@ -7,8 +7,8 @@ nothing, and a guest that it does not name was not looked at; one that it names 
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -106,7 +106,8 @@ def without_silence(text: str) -> str:
     if NO_ANSWER not in text:
         return text
     try:
-        report, guests = json.loads(text), {}
+        report = json.loads(text)
+        guests = {}
         for guest, entry in report["guests"].items():
             rest = [name for name in entry if not str(name).startswith(NO_ANSWER)]
             if rest or not entry:

@@ -18,7 +18,8 @@ def start_waves(after: Mapping[str, Sequence[str]]) -> tuple[tuple[str, ...], ..
 
     Names that are not keys are ignored. The guests of a circle, and those that come after them, are one last wave.
     """
-    waves, left = [], set(after)
+    waves = []
+    left = set(after)
     while left:
         wave = {name for name in left if left.isdisjoint(after[name])} or set(left)
         waves.append(tuple(sorted(wave)))
@@ -28,7 +29,8 @@ def start_waves(after: Mapping[str, Sequence[str]]) -> tuple[tuple[str, ...], ..
 
 def find_circle(after: Mapping[str, Sequence[str]], name: str) -> tuple[str, ...]:
     """Return the shortest way by which a guest comes after itself, with it at both ends; empty if there is none."""
-    paths, seen = [[name]], set()
+    paths = [[name]]
+    seen = set()
     for path in paths:
         for other in after.get(path[-1], ()):
             if other == name:
@@ -42,7 +44,8 @@ def find_circle(after: Mapping[str, Sequence[str]], name: str) -> tuple[str, ...
 def put_named_first(names: Iterable[str], after: Mapping[str, Sequence[str]]) -> list[str]:
     """Return guests in their given order, except that those which a guest names are moved before it."""
     given = list(names)
-    left, ordered = set(given), []
+    left = set(given)
+    ordered = []
 
     def add(name: str) -> None:
         if name in left:

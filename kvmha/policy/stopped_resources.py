@@ -7,6 +7,7 @@ and whatever cannot run without such a one. A resource on a node that is lost an
 from __future__ import annotations
 
 from itertools import islice
+from typing import TYPE_CHECKING
 
 from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, add_scores, parse_score
@@ -16,17 +17,19 @@ from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
 from kvmha.record import Record
 from kvmha.remedy import with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, FailedOperation, Node, Resource
     from kvmha.policy.own_constraints import OwnConstraint
 
-DOWN, STARTING, UNMANAGED = "down", "starting", "unmanaged"
+DOWN = "down"
+STARTING = "starting"
+UNMANAGED = "unmanaged"
 
-NO_PLACE, NOT_STARTED = "Pacemaker has no node for it", "Pacemaker starts it on no node"
-"""Where a node would run it but for its room, and in all other cases."""
+# Where a node would run it but for its room, and in all other cases.
+NO_PLACE = "Pacemaker has no node for it"
+NOT_STARTED = "Pacemaker starts it on no node"
 
 ROOM_CODES = (MEMORY, CPUS, HUGE_PAGES, UTILIZATION)
 
@@ -64,7 +67,8 @@ def find_stopped(snapshot: ClusterSnapshot, starting: Collection[str] = ()) -> t
             continue
         code = DOWN if resource.is_managed else UNMANAGED
         if code == DOWN and resource.name in starting and not is_start_delayed(snapshot):
-            code, why = STARTING, "Pacemaker is about to start it"
+            code = STARTING
+            why = "Pacemaker is about to start it"
         elif code == UNMANAGED:
             why = "stopped and not managed: Pacemaker does not start it"
         stopped.append(StoppedResource(name=resource.name, code=code, said=why))

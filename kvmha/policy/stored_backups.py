@@ -5,12 +5,13 @@ Invariant: the newest backup of a UUID is never outdated. Functions take backups
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.time_window import parse_window
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from typing import Any
@@ -18,11 +19,13 @@ if TYPE_CHECKING:
     from kvmha.policy.backup_plan import BackupSettings
     from kvmha.policy.backup_records import BackupRecord
 
-SURGE_TIMES, USUAL_OF = 8, 7
-"""A backup that stores so many times the usual amount of so many before it is unusual."""
+# A backup that stores so many times the usual amount of so many before it is unusual.
+SURGE_TIMES = 8
+USUAL_OF = 7
 
-SURGE_SHARE, SURGE_BYTES = 0.25, 5 << 30
-"""It has to be this share of the guest's data too, or this much: less is an ordinary update of an idle guest."""
+# It has to be this share of the guest's data too, or this much: less is an ordinary update of an idle guest.
+SURGE_SHARE = 0.25
+SURGE_BYTES = 5 << 30
 
 THURSDAY = 3
 """The day of the week of 1970-01-01, counted from Monday."""
@@ -98,9 +101,12 @@ def choose_outdated(
 def _find_period(period: str, at: float, local: Any) -> object:
     day = (at + local.tm_gmtoff) // DAY_S
     periods = {
-        "hourly": at // 3600, "daily": day, "weekly": (day + THURSDAY) // 7, "monthly": (local.tm_year, local.tm_mon),
+        "hourly": at // 3600,
+        "daily": day,
+        "weekly": (day + THURSDAY) // 7,
+        "monthly": (local.tm_year, local.tm_mon),
         "yearly": local.tm_year,
-    }  # fmt: skip
+    }
     return periods[period]
 
 

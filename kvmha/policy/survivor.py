@@ -8,6 +8,7 @@ is left as it is wherever it does, ours is laid over it where it does not, and o
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot
@@ -26,14 +27,15 @@ from kvmha.policy.failover import first_level as first_level
 from kvmha.policy.fencing_levels import predict_usual_course
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from kvmha.policy.cluster_snapshot import Node, NodeFenceDevice
     from kvmha.policy.placement import NPlusOne
 
-CHANGE, KEEP, REFUSE = "change", "keep", "refuse"
+CHANGE = "change"
+KEEP = "keep"
+REFUSE = "refuse"
 
 TIMER = "kvmha-survivor.timer"
 

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB, MIB
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-SMALLEST_CHUNK, LARGEST_GOOD_CHUNK = 64 << 10, 256 << 10
+SMALLEST_CHUNK = 64 << 10
+LARGEST_GOOD_CHUNK = 256 << 10
 
-LEAST_METADATA, MOST_METADATA = 8 * MIB, 16128 * MIB
-"""The kernel addresses little more than 15.8 GiB."""
+# The kernel addresses little more than 15.8 GiB.
+LEAST_METADATA = 8 * MIB
+MOST_METADATA = 16128 * MIB
 
 BYTES_PER_CHUNK = 64
 """Of metadata, as lvmthin(7) estimates it. A pool gets twice as much where it can, for snapshots and clones."""

@@ -5,11 +5,18 @@ from __future__ import annotations
 from kvmha.record import Record
 from kvmha.remedy import Remedy, remedies_of, with_remedy
 
-ADD, GROW, MOVE, REMOVE = "add", "grow", "move", "remove"
-"""The kinds of work on one disk, as its record names them."""
+# The kinds of work on one disk, as its record names them.
+ADD = "add"
+GROW = "grow"
+MOVE = "move"
+REMOVE = "remove"
 
-NEW, RENAME, REMOVAL, RESTORE, SWITCH = "new", "rename", "removal", "restore", "switch"
-"""The other kinds: the guest is being made, renamed, removed, overwritten, or taken from one site to the other."""
+# The other kinds: the guest is being made, renamed, removed, overwritten, or taken from one site to the other.
+NEW = "new"
+RENAME = "rename"
+REMOVAL = "removal"
+RESTORE = "restore"
+SWITCH = "switch"
 
 AWAY = "away"
 """The guest has left for another site. No command was interrupted, but its disks are the base of its way back."""

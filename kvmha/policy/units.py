@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import re
 
-KIB, MIB, GIB, TIB = 1 << 10, 1 << 20, 1 << 30, 1 << 40
-"""In bytes."""
+# In bytes.
+KIB = 1 << 10
+MIB = 1 << 20
+GIB = 1 << 30
+TIB = 1 << 40
 
 DAY_S = 86_400
 

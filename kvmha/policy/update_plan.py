@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.package_updates import PackageUpdate
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from kvmha.policy.drain_plan import DrainMove
 
-START_S, PACKAGE_S = 20.0, 1.5
-"""About what an installation takes, and each package."""
+# About what an installation takes, and each package.
+START_S = 20.0
+PACKAGE_S = 1.5
 
 REJOIN_S = 20.0
 """About what a node takes to leave the cluster and to join it again."""

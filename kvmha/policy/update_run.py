@@ -7,22 +7,27 @@ node begins.
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.policy.formats import format_count, format_duration
 from kvmha.policy.package_updates import PackageUpdate
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence, Sized
 
-WAITING, DRAINING, INSTALLING, REBOOTING, RETURNING, DONE = (
-    "waiting", "draining", "installing", "rebooting", "returning", "done",
-)  # fmt: skip
-"""The phases of a node. It is empty while packages are installed and while it reboots; then its guests return."""
+# The phases of a node. It is empty while packages are installed and while it reboots; then its guests return.
+WAITING = "waiting"
+DRAINING = "draining"
+INSTALLING = "installing"
+REBOOTING = "rebooting"
+RETURNING = "returning"
+DONE = "done"
 
-RUNNING, STOPPED, FINISHED = "running", "stopped", "finished"
+RUNNING = "running"
+STOPPED = "stopped"
+FINISHED = "finished"
 
 FORMAT = 1
 

@@ -6,21 +6,28 @@ The readers of VMX and OVF give drives with VMware's bus, controller and unit, a
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.foreign_machine import Controller, PciAddress, PciBus, with_targets
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.foreign_machine import Card, Drive, Machine
 
-AS_IS, EMULATED, VIRTIO = "as-is", "emulated", "virtio"
+AS_IS = "as-is"
+EMULATED = "emulated"
+VIRTIO = "virtio"
 
 SCSI_MODELS = {"pvscsi": ("vmpvscsi", 64), "lsisas1068": ("lsisas1068", 8)}
 """The controllers that QEMU has too: libvirt's name, and how many targets each has. OVMF boots from neither."""
 
 CARD_MODELS = {
-    "vmxnet3": "vmxnet3", "e1000": "e1000", "e1000e": "e1000e", "vlance": "pcnet", "pcnet32": "pcnet", "virtio": VIRTIO,
-}  # fmt: skip
+    "vmxnet3": "vmxnet3",
+    "e1000": "e1000",
+    "e1000e": "e1000e",
+    "vlance": "pcnet",
+    "pcnet32": "pcnet",
+    "virtio": VIRTIO,
+}
 
 NOT_LINUX = (
     r"bsd|solaris|illumos|darwin|\bmac ?os|netware|\bos/?2|ecomstation|\b(ms)?dos|openserver|unixware|vmkernel|\besx"
@@ -28,15 +35,17 @@ NOT_LINUX = (
 )
 """In the names that VMware, VirtualBox and appliances have for systems; Windows is told apart by the readers."""
 
-SATA_PORTS, SPARE_PORTS = 6, 7
-"""libvirt takes some of the spare ports for USB and the like; the others are for disks that are added later."""
+# libvirt takes some of the spare ports for USB and the like; the others are for disks that are added later.
+SATA_PORTS = 6
+SPARE_PORTS = 7
 
 
 def choose_devices(machine: Machine, kind: str, *, is_converted: bool = False) -> Machine:
     """Return a guest of VMware with devices of that kind; ``is_converted`` if virt-v2v works on its disks."""
     machine = _with_boot_bus_first(machine)
     drives, controllers, changed = _choose_drives(machine, kind)
-    buses, cards = [PciBus(name="root", model="pcie-root")], []
+    buses = [PciBus(name="root", model="pcie-root")]
+    cards = []
     for card in machine.cards:
         model = _choose_card(card, kind, machine.is_windows)
         if model != CARD_MODELS.get(card.model):
@@ -53,12 +62,15 @@ def choose_devices(machine: Machine, kind: str, *, is_converted: bool = False) -
     buses += [PciBus(name=f"spare{number}", model="pcie-root-port") for number in range(spare)]
     controllers.append(Controller(kind="usb", index=0, model="qemu-xhci"))
     return machine.replace(
-        chipset="q35", buses=tuple(buses), controllers=tuple(controllers),
-        drives=with_targets(drives, "vd" if is_converted else ""), cards=tuple(cards),
+        chipset="q35",
+        buses=tuple(buses),
+        controllers=tuple(controllers),
+        drives=with_targets(drives, "vd" if is_converted else ""),
+        cards=tuple(cards),
         has_native_hotplug=any(bus.slot_number for bus in buses),
         devices=dict.fromkeys(("video", "tablet", "agent", *(("balloon", "rng") if kind == VIRTIO else ()))),
         has_local_time=machine.is_windows,
-    ).with_notes(changed=changed)  # fmt: skip
+    ).with_notes(changed=changed)
 
 
 def may_be_linux(machine: Machine) -> bool:
@@ -93,10 +105,14 @@ def _choose_card(card: Card, kind: str, is_windows: bool) -> str:
 
 def _choose_drives(machine: Machine, kind: str) -> tuple[list[Drive], list[Controller], list[str]]:
     models = {controller.index: controller.model for controller in machine.controllers}
-    drives, changed, scsi, ports = [], [], dict[int, str](), 0
+    drives = []
+    changed = []
+    scsi = dict[int, str]()
+    ports = 0
     first = _find_boot_disk(machine)
     for drive in machine.drives:
-        index, unit = drive.place[0], drive.place[3]
+        index = drive.place[0]
+        unit = drive.place[3]
         old = models.get(index, "scsi") if drive.bus == "scsi" else drive.bus
         model, targets = SCSI_MODELS.get(old, ("", 0))
         if kind == VIRTIO and not drive.is_cdrom:

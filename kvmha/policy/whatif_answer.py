@@ -5,6 +5,8 @@ Invariant: what the scheduler planned is taken as it is; where it would not work
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import action_times, failover, placement
 from kvmha.policy.action_times import PlanMoment
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot
@@ -14,7 +16,6 @@ from kvmha.policy.stopped_resources import NO_PLACE, NOT_STARTED, explain_no_sta
 from kvmha.policy.timing import TimeRange, exact_time
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -22,7 +23,12 @@ if TYPE_CHECKING:
     from kvmha.policy.failover import FailoverOutlook, FailureEvent
     from kvmha.policy.scheduler_plan import PlannedChange, PlannedTransition
 
-STAYS, MOVES, STARTS, STOPS, DOWN, HELD = "stays", "moves live", "starts", "stops", "stays down", "held"
+STAYS = "stays"
+MOVES = "moves live"
+STARTS = "starts"
+STOPS = "stops"
+DOWN = "stays down"
+HELD = "held"
 TWICE = "runs twice"
 
 EXPLAINED = 4
@@ -100,7 +106,9 @@ def judge_events(asked: tuple[SimulatedEvents, ...], *, bandwidth: float) -> tup
 
 def judge_phase(asked: SimulatedEvents, look: FailoverOutlook, *, bandwidth: float) -> Phase:
     """Return what happens after one set of events; ``look`` is the outlook after its trouble."""
-    before, planned, rounds = asked.before, asked.planned, asked.rounds
+    before = asked.before
+    planned = asked.planned
+    rounds = asked.rounds
     is_loss = bool(set(look.lost) - {node.name for node in before.nodes if not node.is_online})
     begins = action_times.time_of_decision(
         before, action_times.time_to_detect_loss(before) if is_loss else exact_time(0.0)
@@ -226,7 +234,8 @@ def _with_reasons(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) -> tuple
 
 def _fate_without_fencing(fate: Fate, resource: Resource | None, dead: tuple[str, ...]) -> Fate:
     """Return what becomes of something whose node is lost while fencing is off; unchanged where it just restarts."""
-    there, elsewhere = " ".join(fate.before), " ".join(fate.after)
+    there = " ".join(fate.before)
+    elsewhere = " ".join(fate.after)
     if resource is not None and resource.refuses_second_copy:
         message = f"it may still run on {there}, and starts nowhere else until {there} is back or confirmed to be off"
         return fate.replace(how=HELD, after=(), said=f"{message} (kvmha cluster start --without {fate.before[0]})")

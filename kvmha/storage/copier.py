@@ -6,12 +6,13 @@ function returns or yields. A copy on this node ends with the command, and the a
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import CommandFailed, ending_with_us
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_block, qemu_img
 from kvmha.tools.qemu.qemu_block import BlockAccess
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
     from typing import Any
@@ -21,7 +22,8 @@ if TYPE_CHECKING:
     OnProgress = Callable[[int, int], object]
     """Gets the bytes that are done, and the bytes in all."""
 
-TIMEOUT_S, SLICE_TIMEOUT_S = 7 * 86_400.0, 3600.0
+TIMEOUT_S = 7 * 86_400.0
+SLICE_TIMEOUT_S = 3600.0
 
 SLICE = 1 << 30
 """Bytes that one run of qemu-img copies where a copy can be continued; it continues at the start of one."""
@@ -49,10 +51,18 @@ def _ignore_progress(_done: int, _total: int) -> None:
 
 
 def copy_disk(
-    host: Host, source: DiskImage | BlockAccess, target: DiskImage | BlockAccess, size: int, *,
-    on_progress: OnProgress = _ignore_progress, bandwidth_mib_s: int = 0, is_empty: bool = True,
-    is_shared: bool = False, remote: Callable[..., tuple[str, ...]] | None = None, timeout: float = TIMEOUT_S,
-) -> None:  # fmt: skip
+    host: Host,
+    source: DiskImage | BlockAccess,
+    target: DiskImage | BlockAccess,
+    size: int,
+    *,
+    on_progress: OnProgress = _ignore_progress,
+    bandwidth_mib_s: int = 0,
+    is_empty: bool = True,
+    is_shared: bool = False,
+    remote: Callable[..., tuple[str, ...]] | None = None,
+    timeout: float = TIMEOUT_S,
+) -> None:
     """Copy a disk of ``size`` bytes into one that is as large or larger. Raises CommandError.
 
     A target that is not empty gets zeros where the source has nothing. A source that a guest has open is refused,
@@ -62,7 +72,8 @@ def copy_disk(
     # What another node has written may not be in this one's cache.
     is_cached = not source.launcher and not (isinstance(source, BlockAccess) and source.is_device)
     options = qemu_img.copy_options(bandwidth_mib_s, is_empty=is_empty, is_shared=is_shared, is_cached=is_cached)
-    (*secrets, source_name), (*target_secrets, target_name) = _arguments(source), _arguments(target)
+    (*secrets, source_name) = _arguments(source)
+    (*target_secrets, target_name) = _arguments(target)
     formats = ("-f", _format(source), "-O", _format(target))
     copy = (*qemu_img.COPY, *options, *formats, *secrets, *target_secrets, source_name, target_name)
     launcher = source.launcher or target.launcher
@@ -78,9 +89,14 @@ def copy_disk(
 
 
 def copy_slices(
-    host: Host, pieces: Sequence[Piece], target: BlockAccess, done: int, *,
-    on_progress: OnProgress = _ignore_progress, bandwidth_mib_s: int = 0,
-) -> Iterator[int]:  # fmt: skip
+    host: Host,
+    pieces: Sequence[Piece],
+    target: BlockAccess,
+    done: int,
+    *,
+    on_progress: OnProgress = _ignore_progress,
+    bandwidth_mib_s: int = 0,
+) -> Iterator[int]:
     """Copy a disk from byte ``done`` on, and yield each time from where it could be continued. Raises CommandError.
 
     Behind ``done`` the target has zeros, or the same data from an earlier run. What is in no piece is zeros.
@@ -94,10 +110,14 @@ def copy_slices(
                 on_progress(start + copied, total)
 
             copy_disk(
-                host, BlockAccess(options=qemu_block.format_slice(piece.options, offset, size)),
-                target.replace(options=qemu_block.format_slice(target.options, start, size)), size,
-                on_progress=note_progress, bandwidth_mib_s=bandwidth_mib_s, timeout=SLICE_TIMEOUT_S,
-            )  # fmt: skip
+                host,
+                BlockAccess(options=qemu_block.format_slice(piece.options, offset, size)),
+                target.replace(options=qemu_block.format_slice(target.options, start, size)),
+                size,
+                on_progress=note_progress,
+                bandwidth_mib_s=bandwidth_mib_s,
+                timeout=SLICE_TIMEOUT_S,
+            )
             yield start + size
 
 

@@ -236,13 +236,14 @@ def _make_seal(copy: NodeCopy, live: Configuration) -> str:
 def _wait_for_saved(host: Host, copy: NodeCopy, live: Configuration) -> dict[tuple[int, ...], bytes]:
     """Return by version the configurations that Pacemaker has saved on this node, if the copy is behind."""
     saved: dict[tuple[int, ...], bytes] = {}
-    for _ in host.poll(SAVE_S, 0.5) if copy.version < live.version else ():
-        with contextlib.suppress(OSError, ValueError):
-            names = filter(SAVED_FILE.fullmatch, host.list_names(SAVED_FOLDER))
-            texts = (host.read_bytes(f"{SAVED_FOLDER}/{name}", MAX_BYTES) for name in names)
-            saved = {version: text for text in texts if (version := _parse_version(text))}
-        if _reaches(saved, live):
-            break
+    if copy.version < live.version:
+        for _ in host.poll(SAVE_S, 0.5):
+            with contextlib.suppress(OSError, ValueError):
+                names = filter(SAVED_FILE.fullmatch, host.list_names(SAVED_FOLDER))
+                texts = (host.read_bytes(f"{SAVED_FOLDER}/{name}", MAX_BYTES) for name in names)
+                saved = {version: text for text in texts if (version := _parse_version(text))}
+            if _reaches(saved, live):
+                break
     return saved
 
 

@@ -19,12 +19,19 @@ if TYPE_CHECKING:
     from kvmha.host import Completed, Host
     from kvmha.tools.domain.disks import Image
 
-SILENT, UNREADABLE = "does not answer", "cannot be read: "
+SILENT = "does not answer"
+UNREADABLE = "cannot be read: "
 
 LOST_NUMBERS = (
-    errno.EIO, errno.ESTALE, errno.ETIMEDOUT, errno.ENOTCONN, errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETUNREACH,
+    errno.EIO,
+    errno.ESTALE,
+    errno.ETIMEDOUT,
+    errno.ENOTCONN,
+    errno.EHOSTDOWN,
+    errno.EHOSTUNREACH,
+    errno.ENETUNREACH,
     errno.ECONNREFUSED,
-)  # fmt: skip
+)
 
 LOSSES = (*map(os.strerror, LOST_NUMBERS), qemu_io.NO_ISCSI_TARGET)
 """Errors of a storage that is lost. Others may end for a start, as those of an unmounted path or a DRBD Secondary."""

@@ -29,8 +29,9 @@ if TYPE_CHECKING:
 MOVE = "move"
 """The ``work`` of a copy's record."""
 
-PIVOT_WAIT_S, POLL_S = 10.0, 0.2
-"""For a pivot that somebody else has begun."""
+# For a pivot that somebody else has begun.
+PIVOT_WAIT_S = 10.0
+POLL_S = 0.2
 
 
 def end_moves(host: Host, libvirt: DiskChanges, guest: GuestIdentity, name: str, *, node: str, timeout: float) -> str:
@@ -107,14 +108,18 @@ def _name_origin(host: Host, guest: GuestIdentity, disk: PoolDisk, running: str,
     """Have the definition name the disk that was copied again, as the guest still has that."""
 
     def edit(root: Element) -> None:
-        definitions, origin = guest_definitions.read(root), disk_elements.find_element(running, disk.target)
+        definitions = guest_definitions.read(root)
+        origin = disk_elements.find_element(running, disk.target)
         stored = definitions.get(guest.name)
         if stored is None or origin is None or disk_elements.find_source(stored.xml, disk.target) != disk.source:
             return
         reverted = stored.replace(
-            xml=disk_elements.replace_storage(stored.xml, disk.target, origin), revision=stored.revision + 1,
-            changed_at=host.wall_clock(), changed_by=f"{AGENT} {MOVE}", changed_on=node,
-        )  # fmt: skip
+            xml=disk_elements.replace_storage(stored.xml, disk.target, origin),
+            revision=stored.revision + 1,
+            changed_at=host.wall_clock(),
+            changed_by=f"{AGENT} {MOVE}",
+            changed_on=node,
+        )
         guest_definitions.write(root, {**definitions, guest.name: reverted})
         pool_disks.write(root, disk.replace(state=MADE, work_size=0))
 

@@ -74,14 +74,15 @@ def find_disks(host: Host, xml: str) -> tuple[Disk, ...]:
 
 
 def _locate(host: Host, image: Image) -> Image:
-    for folder in POOL_FOLDERS if image.pool else ():
-        try:
-            pool = next(ElementTree.fromstring(host.read(f"{folder}/{image.pool}.xml")).iter("pool"))
-        except (OSError, ElementTree.ParseError, StopIteration):
-            continue
-        if pool.get("type") in POOL_KINDS:
-            path = f"{(pool.findtext('target/path') or '').rstrip('/')}/{image.volume}"
-            return image.replace(kind=POOL_KINDS[pool.get("type", "")], path=path)
+    if image.pool:
+        for folder in POOL_FOLDERS:
+            try:
+                pool = next(ElementTree.fromstring(host.read(f"{folder}/{image.pool}.xml")).iter("pool"))
+            except (OSError, ElementTree.ParseError, StopIteration):
+                continue
+            if pool.get("type") in POOL_KINDS:
+                path = f"{(pool.findtext('target/path') or '').rstrip('/')}/{image.volume}"
+                return image.replace(kind=POOL_KINDS[pool.get("type", "")], path=path)
     return image
 
 

@@ -48,7 +48,8 @@ def find_lack_of_room(host: Host, written: WrittenDisk, *, timeout: float) -> st
 
 def _find_full_ceph_pool(host: Host, image: Image, timeout: float) -> str:
     """Ask Ceph with the guest's login: librbd lets writes to a full pool wait, so QEMU meets no error."""
-    pool, servers = image.name.partition("/")[0], ",".join(map(qemu_block.format_address, image.servers))
+    pool = image.name.partition("/")[0]
+    servers = ",".join(map(qemu_block.format_address, image.servers))
     config = image.config or ("" if not servers or host.exists(cluster.CONFIG) else "/dev/null")
     options = {"--conf": config, "--id": image.user, "-m": servers}
     argv = ("ceph", *(word for pair in options.items() if pair[1] for word in pair), *health.LIST_POOLS)
@@ -59,7 +60,8 @@ def _find_full_ceph_pool(host: Host, image: Image, timeout: float) -> str:
 
 
 def _find_full_thin_pool(host: Host, written: WrittenDisk, timeout: float) -> str:
-    path, mount = written.disk.path, written.mount
+    path = written.disk.path
+    mount = written.mount
     if mount is None:
         return ""
     number = host.device_number(path) if path.startswith("/dev/") else mount.device

@@ -67,7 +67,8 @@ def launcher_for_new_file(host: Host, folder: str, subject: str) -> tuple[str, .
 
     Raises UserError, which begins with ``subject``, if nobody may make such a file.
     """
-    mount, user = mountinfo.resolve_path(host, folder, mountinfo.read(host))[1], find_guest_user(host)
+    mount = mountinfo.resolve_path(host, folder, mountinfo.read(host))[1]
+    user = find_guest_user(host)
     if mount is None or not mount.may_hang or not user.uid:
         return ()
     probe = f"{folder}/.kvmha-{os.getpid()}"
@@ -78,8 +79,10 @@ def launcher_for_new_file(host: Host, folder: str, subject: str) -> tuple[str, .
     except OSError:
         is_squashed = True
     if is_squashed and not passes_test(host, user, "-w", folder):
-        raise UserError(f"{subject}: neither root nor {user.name} may make a file for QEMU in {folder} (on the "
-                        f"file server, run chown {user.uid}:{user.gid} on that folder)")  # fmt: skip
+        raise UserError(
+            f"{subject}: neither root nor {user.name} may make a file for QEMU in {folder} (on the "
+            f"file server, run chown {user.uid}:{user.gid} on that folder)"
+        )
     return user.server_launcher if is_squashed else ()
 
 

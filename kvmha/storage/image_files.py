@@ -63,7 +63,8 @@ def _read_header(host: Host, image: Image) -> tuple[tuple[Image, ...], Image | N
     except (OSError, ValueError):
         return (), None
     if image.image_format == "vmdk":
-        (names, backing), backing_format = vmdk_header.list_files(head), "vmdk"
+        (names, backing) = vmdk_header.list_files(head)
+        backing_format = "vmdk"
     else:
         names = [qemu_img.parse_extension(head, qemu_img.DATA_FILE)] if image.image_format == "qcow2" else []
         backing = qemu_img.parse_header(head) or qemu_img.parse_qed_header(head)

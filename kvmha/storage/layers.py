@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import tempfile
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.storage.disks import read_chain
@@ -18,7 +19,6 @@ from kvmha.tools.libvirt.start_objects import POOL_LIMIT, StartObjects, secret_p
 from kvmha.tools.qemu import qemu_block
 from kvmha.tools.qemu.qemu_block import BlockAccess
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

@@ -27,7 +27,8 @@ osd_client_watch_timeout."""
 
 def guest_lock_s(host: Host, xml: str, others: Iterable[str] = ()) -> int:
     """Return the seconds for which the disks of a definition, or these other files, stay locked; 0 if they do not."""
-    disks, mounts = find_written_disks(host, xml), mountinfo.read(host)
+    disks = find_written_disks(host, xml)
+    mounts = mountinfo.read(host)
     below = [*(disk.mount for disk in disks), *(mountinfo.resolve_path(host, path, mounts)[1] for path in others)]
     times = [mount_lock_s(host, mount) for mount in below if mount is not None]
     return max((0, *times, *(PROTOCOLS_S.get(each.disk.image.protocol, 0) for each in disks)))

@@ -47,7 +47,8 @@ def parse_channels(text: str) -> Channels:
         parts = line.partition("#")[0].split(None, 1)
         if not parts:
             continue
-        setting, value = parts[0], parts[-1].strip() if len(parts) > 1 else ""
+        setting = parts[0]
+        value = parts[-1].strip() if len(parts) > 1 else ""
         if setting == "mail" and is_address(value):
             channels = channels.replace(mail=(*channels.mail, value))
         elif setting == "webhook" and is_url(value):

@@ -23,13 +23,17 @@ def argv(node: str, *command: str) -> tuple[str, ...]:
     """Run a command on a node as root; a password, or a key that is not known yet, is never asked for."""
     return (
         "ssh",
-        "-o", "BatchMode=yes",
-        "-o", f"ConnectTimeout={CONNECT_LIMIT}",
-        "-o", "ServerAliveInterval=5",
-        "-l", "root",
+        "-o",
+        "BatchMode=yes",
+        "-o",
+        f"ConnectTimeout={CONNECT_LIMIT}",
+        "-o",
+        "ServerAliveInterval=5",
+        "-l",
+        "root",
         node,
         shlex.join(command),
-    )  # fmt: skip
+    )
 
 
 def parse_argv(command: tuple[str, ...]) -> tuple[str, tuple[str, ...]]:
@@ -101,7 +105,9 @@ def with_connect_timeout(command: tuple[str, ...], seconds: int) -> tuple[str, .
     return tuple(f"ConnectTimeout={seconds}" if word == f"ConnectTimeout={CONNECT_LIMIT}" else word for word in command)
 
 
-SILENT, UNKNOWN_NAME, REFUSES = "silent", "unknown name", "refuses"
+SILENT = "silent"
+UNKNOWN_NAME = "unknown name"
+REFUSES = "refuses"
 
 
 def judge_unreached(errors: str) -> str:

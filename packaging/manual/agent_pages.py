@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.ocf.tracing import TRACE_PARAMS
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.ocf.agent import Agent
     from kvmha.ocf.spec import Action, Param

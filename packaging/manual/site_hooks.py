@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import logging
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from mkdocs.structure.files import File
 
 from manual import site_pages
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import posixpath
 import re
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
@@ -48,7 +48,8 @@ def make_anchor(title: str, separator: str = "-") -> str:
 
 def markdown_errors(text: str) -> list[str]:
     """Return the lines that a forge shows as a list, a table or a part of an item, and Python-Markdown does not."""
-    errors, is_in_list = [], False
+    errors = []
+    is_in_list = False
     for block in re.split(r"\n{2,}", re.sub(r"<!--.*-->", "", FENCED.sub("", text)).strip("\n")):
         first, *rest = block.split("\n")
         indent = len(first) - len(first.lstrip())

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 import textwrap
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -48,7 +48,8 @@ def _wrap(text: str, first: str, following: str) -> str:
 
 
 def _render_link(link: re.Match[str]) -> str:
-    label, target = link[1], re.sub(r"^(?:docs/)?([\w-]+)\.md$", r"\1.txt", link[2])
+    label = link[1]
+    target = re.sub(r"^(?:docs/)?([\w-]+)\.md$", r"\1.txt", link[2])
     if target == f"{label.removesuffix('.md')}.txt":
         return target
     return f"{label} ({target})" if target else label

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import argparse
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.cli.main import VERBS, Parser, add_verbs
 from kvmha.record import Record
 from manual.agent_pages import escape_cell, escape_roff
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -89,7 +89,8 @@ def _options(parser: argparse.ArgumentParser) -> Iterator[Option]:
         value = " ".join(value) if isinstance(value, tuple) else value
         if action.option_strings:
             names = ", ".join(action.option_strings)
-            words, required = names if action.nargs == 0 else f"{names} {value}", action.required
+            words = names if action.nargs == 0 else f"{names} {value}"
+            required = action.required
         else:
             words = f"{value}..." if action.nargs in ("*", "+", argparse.REMAINDER) else value
             required = action.nargs not in ("?", "*", argparse.REMAINDER)

@@ -22,7 +22,8 @@ from tests.backup_workplace import Workplace
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import DESCRIPTION, Pacemaker
 
-MIB, DAY = 1 << 20, 86_400
+MIB = 1 << 20
+DAY = 86_400
 
 UUID = "6a1f5c1e-0000-4000-8000-000000000001"
 
@@ -47,8 +48,13 @@ class Guest:
     """Its files are in the node's folder."""
 
     def __init__(self, node):
-        self.node, self.sh, self.folder = node, node.sh, node.folder
-        self.disks, self.uuid, self.journal, self.alerts = {}, UUID, [], []
+        self.node = node
+        self.sh = node.sh
+        self.folder = node.folder
+        self.disks = {}
+        self.uuid = UUID
+        self.journal = []
+        self.alerts = []
         self.ahead_s = NOON - time.time()
         self.sh("find . -mindepth 1 -delete")
         self.workplace = Workplace(self.folder)
@@ -110,7 +116,8 @@ class Guest:
         return name
 
     def define(self, **disks):
-        self.disks, text = disks, ""
+        self.disks = disks
+        text = ""
         for target, name in disks.items():
             kind, source = (
                 ("block", f"dev='{name}'") if name.startswith("/dev/") else ("file", f"file='{FOLDER}/{name}'")
@@ -143,7 +150,8 @@ class Guest:
 
     def io(self, target, *commands):
         """Do something to a disk in the words of qemu-io; through the guest's device while it runs."""
-        name, commands = self.disks[target], (*commands, "flush")
+        name = self.disks[target]
+        commands = (*commands, "flush")
         if not self.runs:
             self.sh(f"qemu-io -d unmap -f {format_of(name)} {' '.join(f'-c {each!r}' for each in commands)} {name}")
             return

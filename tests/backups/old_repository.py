@@ -14,7 +14,8 @@ from tests.backup_workplace import Workplace
 from tests.contract.test_backup_proof import WRITER
 from tests.contract.test_backup_run import CIB, NodeOfCluster
 
-FOLDER, UUID = Path("/srv/zoo"), "6a1f5c1e-0000-4000-8000-000000000001"
+FOLDER = Path("/srv/zoo")
+UUID = "6a1f5c1e-0000-4000-8000-000000000001"
 
 
 def sh(script):
@@ -34,7 +35,8 @@ def main(archive):
         (FOLDER / "web1.xml").write_text(private_libvirt.DOMAIN.format(name="web1", uuid=UUID, disks=text))
         sh("virsh create --paused web1.xml")
         host = NodeOfCluster()
-        host.cib, host.name = CIB.format(name="web1", config=FOLDER / "web1.xml"), lambda: "n1"
+        host.cib = CIB.format(name="web1", config=FOLDER / "web1.xml")
+        host.name = lambda: "n1"
         settings = BackupSettings(repository=str(FOLDER / "repository"), password_file=str(FOLDER / "password"))
         for byte, mib in ((1, 5), (2, 17)):
             for disk in (0, 1):

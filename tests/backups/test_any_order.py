@@ -17,7 +17,9 @@ class Life:
     """Each public method is one step."""
 
     def __init__(self, guest, seed):
-        self.guest, self.chance, self.count = guest, random.Random(seed), 0
+        self.guest = guest
+        self.chance = random.Random(seed)
+        self.count = 0
         guest.new_cluster("keep: {within: 1h, by_hand: 1, daily: 2, weekly: 1, monthly: 0}")
         guest.start(vda=self._image("qcow2"), vdb=self._image("raw"), vdc=self._image("qcow2"))
 
@@ -50,7 +52,8 @@ class Life:
 
     def grow(self):
         target = self._target()
-        name, size = self.guest.disks[target], self._info(target)["virtual-size"] + MIB
+        name = self.guest.disks[target]
+        size = self._info(target)["virtual-size"] + MIB
         offline = f"qemu-img resize -q -f {format_of(name)} {name} {size}"
         self.guest.sh(f"virsh -q blockresize web1 {target} {size}b" if self.guest.runs else offline)
 
@@ -91,7 +94,9 @@ class Life:
         """Move what an image stands on to a copy, or make one image of both."""
         self.guest.stop()
         for target in [target for target in self.guest.disks if self._has_base(target)][:1]:
-            info, top, new = self._info(target), self.guest.disks[target], self._name("qcow2")
+            info = self._info(target)
+            top = self.guest.disks[target]
+            new = self._name("qcow2")
             if self.chance.random() < 0.5:
                 self.guest.sh(f"qemu-img convert --bitmaps --skip-broken-bitmaps -O qcow2 {top} {new}; mv {new} {top}")
                 continue
@@ -133,7 +138,10 @@ STEPS = [name for name in vars(Life) if not name.startswith("_")]
     ("seed", "rounds"), [(1, 20), (2, 40), *(pytest.param(seed, 40, marks=pytest.mark.soak) for seed in range(3, 10))]
 )
 def test_each_backup_has_what_the_disks_had(guest, seed, rounds):
-    life, had, steps, reads = Life(guest, seed), {}, [], []
+    life = Life(guest, seed)
+    had = {}
+    steps = []
+    reads = []
     for _ in range(rounds):
         # Each step comes about twice in 20 rounds.
         for _ in range(life.chance.choice((0, 2, 3))):

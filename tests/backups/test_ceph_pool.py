@@ -40,7 +40,8 @@ def rbd(node, line):
 
 
 def test_a_disk_is_made_grown_cloned_and_deleted_before_its_clone(node, storage, key, monkeypatch):
-    commands, run = [], node.run
+    commands = []
+    run = node.run
     monkeypatch.setattr(node, "run", lambda *argv, **how: commands.append((argv, how)) or run(*argv, **how))
     storage.refuse_unready()
     disk = make_disk(storage, "origin", 1)
@@ -81,7 +82,8 @@ def test_a_user_without_a_key_and_a_node_that_would_get_none_are_refused(node, k
 
 
 def test_a_guest_on_ceph_and_in_a_folder_has_snapshots_and_backups(node, guest, storage, monkeypatch):
-    snapshot, folder = SnapshotCommands(guest, monkeypatch), open_storage(node, "folder")
+    snapshot = SnapshotCommands(guest, monkeypatch)
+    folder = open_storage(node, "folder")
     disks = {"vda": (storage, make_disk(storage, "web1-vda", 4)), "vdb": (folder, make_disk(folder, "web1-vdb", 4))}
 
     def write(byte):
@@ -110,7 +112,8 @@ def test_a_guest_on_ceph_and_in_a_folder_has_snapshots_and_backups(node, guest, 
     snapshot.restore(first)
     assert read() == holds(1, 6)
     guest.back_up()
-    stopped, second = guest.backups()[-1]["id"], snapshot.create()
+    stopped = guest.backups()[-1]["id"]
+    second = snapshot.create()
     for backup, byte in ((running, 2), (stopped, 1)):
         guest.kvmha(f"restore web1 --id {backup} --confirm web1")
         assert read() == holds(byte, 6)
@@ -138,9 +141,11 @@ def test_a_hung_ceph_is_an_error(node, guest, storage, monkeypatch):
 
 @pytest.mark.slow
 def test_the_disk_of_a_running_guest_is_cloned_and_keeps_its_snapshots(node, guest, storage, monkeypatch):
-    snapshot, origin = SnapshotCommands(guest, monkeypatch), make_disk(storage, "running", 1)
+    snapshot = SnapshotCommands(guest, monkeypatch)
+    origin = make_disk(storage, "running", 1)
     start_on(guest, vda=(storage, origin))
-    made, clone = snapshot.create(), plan_disk(storage, "copy", 1, origin.source)
+    made = snapshot.create()
+    clone = plan_disk(storage, "copy", 1, origin.source)
     guest.io("vda", "write -P 1 0 1M")
     storage.capture(origin, clone)
     guest.io("vda", "write -P 2 0 1M")
@@ -157,7 +162,8 @@ def test_the_disk_of_a_running_guest_is_cloned_and_keeps_its_snapshots(node, gue
 def test_each_step_may_be_the_last(node, storage, monkeypatch):
     origin = make_disk(storage, "template", 1)
     write_image(node, storage.image(origin), 1)
-    before, clone = storage.query_names(), plan_disk(storage, "killed", 1, origin.source)
+    before = storage.query_names()
+    clone = plan_disk(storage, "killed", 1, origin.source)
 
     def is_killed(step, work):
         changes = [(node, "run", kills.first_of("create", "clone", "set", "rename", "purge", "remove"))]

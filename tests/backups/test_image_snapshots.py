@@ -34,10 +34,12 @@ def write(guest, byte):
 def test_a_running_guest_goes_back_and_forth_and_its_backups_are_right(guest, snapshot):
     guest.stop()
     guest.start(vda=guest.image("large.qcow2"), vdb="b.qcow2")
-    first, then = snapshot.create(), guest.digests()
+    first = snapshot.create()
+    then = guest.digests()
     guest.check()
     write(guest, 7)
-    second, later = snapshot.create(), guest.digests()
+    second = snapshot.create()
+    later = guest.digests()
     assert guest.check() < 48, "snapshots have ended the tracking of changes"
     assert guest.sh("virsh -q snapshot-list web1") == ""
     assert snapshot("list --json")[0]["disks"] == {"vda": 64 * MIB, "vdb": 8 * MIB}
@@ -148,7 +150,8 @@ def test_an_encrypted_image_on_a_base_with_copy_on_read(guest, snapshot):
         f"-F qcow2 -b {FOLDER}/a.qcow2 top.qcow2"
     )
     guest.define(vda="top.qcow2")
-    path, encryption = guest.folder / "web1.xml", f"<encryption format='luks'><secret type='passphrase' uuid='{uuid}'/>"
+    path = guest.folder / "web1.xml"
+    encryption = f"<encryption format='luks'><secret type='passphrase' uuid='{uuid}'/>"
     text = path.read_text().replace("<target", f"{encryption}</encryption><target")
     path.write_text(text.replace("discard=", "copy_on_read='on' discard="))
     guest.sh("virsh -q create --paused web1.xml")

@@ -40,11 +40,16 @@ class Home:
     """ledger, in the played cluster or as a persistent domain."""
 
     def __init__(self, node, monkeypatch):
-        self.node, self.sh, self.patch, self.said, self.journal = node, node.sh, monkeypatch, [], []
+        self.node = node
+        self.sh = node.sh
+        self.patch = monkeypatch
+        self.said = []
+        self.journal = []
         self.sh("find . -mindepth 1 -delete")
         node.pacemaker, self.restic = Pacemaker(), Workplace(node.folder).restic
         node.write("/etc/corosync/authkey", os.urandom(16))
-        self.settings, self.disks = cluster_records.read_known(node).settings, {}
+        self.settings = cluster_records.read_known(node).settings
+        self.disks = {}
         monkeypatch.setattr("kvmha.cluster.state.cluster_source.gather_live_snapshot", self._snapshot)
         monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: self.journal.append(text))
         self.changes = {"stop_timeout_s": 120.0}
@@ -58,7 +63,8 @@ class Home:
         (self.node.folder / "boot.raw").write_bytes(format_sectors(ticks))
         text = ""
         for letter, name in zip("abc", names):
-            kind, is_device = format_of(name), name.startswith("/dev/")
+            kind = format_of(name)
+            is_device = name.startswith("/dev/")
             if not is_device:
                 self.sh(f"qemu-img create -q -f {kind} {name} 64M")
                 self.sh(f"qemu-io -f {kind} -c 'write -q -P 7 0 {FILLED_MIB}M' {name}")
@@ -122,7 +128,8 @@ class Home:
     @contextlib.contextmanager
     def after(self, owner, name, act):
         """Do something once, when a function has returned."""
-        real, acts = getattr(owner, name), [act]
+        real = getattr(owner, name)
+        acts = [act]
 
         def both(*words, **more):
             result = real(*words, **more)

@@ -110,7 +110,8 @@ def test_the_second_repository_gets_copies_beside_backups_and_is_verified(guest,
 def test_a_new_cluster_leaves_the_backups_of_the_old_one_alone_until_it_has_restored(guest, survivor):
     guest.start(vda=guest.image("a.qcow2", 1, 16, 12))
     guest.back_up("--due")
-    good, where = guest.digests(), f"--repository {FOLDER}/{survivor} --password-file {FOLDER}/password"
+    good = guest.digests()
+    where = f"--repository {FOLDER}/{survivor} --password-file {FOLDER}/password"
     guest.stop()
     if survivor == "offsite":
         guest.sh("mv repository offsite")

@@ -64,7 +64,8 @@ def object_store(node):
 
 
 def test_a_guest_comes_back_from_the_copy_and_the_reader_changes_nothing(guest, object_store):
-    node, bucket = guest.node, FIELDS["offsite"]
+    node = guest.node
+    bucket = FIELDS["offsite"]
     guest.new_cluster(", ".join(f"{name}: '{value}'" for name, value in FIELDS.items()))
     guest.start(vda=guest.image("a.qcow2", 1, 16, 12))
     guest.back_up("--due")
@@ -77,7 +78,8 @@ def test_a_guest_comes_back_from_the_copy_and_the_reader_changes_nothing(guest, 
     assert guest.restored(options) == guest.digests()
 
     settings = SiteSettings(of="demo", repository=bucket, password_file=f"{FOLDER}/password", environment_file=READER)
-    other, own = open_other(node, settings), guest.workplace.make_repository("standby")
+    other = open_other(node, settings)
+    own = guest.workplace.make_repository("standby")
     (backup,) = find_backups(other, "web1", timeout=60)
     differences.copy_backup(node, other, own, backup)
     assert guest.restored(f"--repository {FOLDER}/standby --password-file {FOLDER}/password") == guest.digests()

@@ -45,7 +45,8 @@ class Site:
     """A cluster with two pools, of which a fire leaves only the repository."""
 
     def __init__(self, node):
-        self.node, self.sh = node, node.sh
+        self.node = node
+        self.sh = node.sh
         self.sh("find . -mindepth 1 -delete")
         Workplace(node.folder)
         self.burn()

@@ -21,7 +21,8 @@ from tests.backup_workplace import MIB, Workplace, missing_parts
 
 pytestmark = pytest.mark.timeout(240)
 
-SILENT, SLOW = 0, 1
+SILENT = 0
+SLOW = 1
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -29,7 +30,8 @@ class Handler(BaseHTTPRequestHandler):
 
     def answer(self):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        request, (kind, _, name) = f"{self.command} {self.path}", self.path[1:].partition("/")
+        request = f"{self.command} {self.path}"
+        (kind, _, name) = self.path[1:].partition("/")
         path = self.server.folder / kind / (name[:2] if kind == "data" else "") / name
         status = next((status for words, status in self.server.refusals.items() if request.startswith(words)), 200)
         content = b""

@@ -15,12 +15,14 @@ from tests.zoo.animals import FOLDER
 
 
 def test_backups_until_the_rename_have_the_new_name_and_later_ones_are_of_another_guest(guest):
-    node, copies = guest.node, StoredCopies(guest.node)
+    node = guest.node
+    copies = StoredCopies(guest.node)
     guest.define(vda=guest.image("a.qcow2", 1, 4, 2))
     # No repository is there yet.
     assert copies.find_objections("web1", "shop") == []
     guest.back_up()
-    (first,), digests = guest.backups(), guest.digests()
+    (first,) = guest.backups()
+    digests = guest.digests()
     assert "an earlier guest has backups" in copies.find_objections("db1", "web1")[0]
 
     at = guest.wall_clock()

@@ -88,7 +88,8 @@ def test_a_backup_from_the_future_is_named_and_is_never_the_newest(guest):
     guest.ahead_s += 365 * DAY
     guest.back_up()
     guest.ahead_s -= 365 * DAY
-    (ahead,), then = guest.backups(), guest.digests()
+    (ahead,) = guest.backups()
+    then = guest.digests()
     assert f"its newest backup {ahead['id']} is dated in the future" in guest.kvmha(
         f"restore web1 --as {FOLDER}/x", code=2
     )
@@ -161,7 +162,8 @@ def old_guest(guest):
 
 
 def test_backups_of_the_format_before_are_restored_proven_and_gone_on_from(old_guest, monkeypatch):
-    guest, then = old_guest, old_guest.digests()
+    guest = old_guest
+    then = old_guest.digests()
     first, second = guest.backups()
     assert guest.restored() == then != guest.restored(f"--id {first['id']}")
     assert run_recipe(guest, second) == 0

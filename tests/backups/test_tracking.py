@@ -14,8 +14,9 @@ from tests.backups.guest import DAY
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import loop_device
 
-ALL, LITTLE = 48, 13
-"""MiB of data in an image; a piece that was written, two that have their turn, and the files."""
+# MiB of data in an image; a piece that was written, two that have their turn, and the files.
+ALL = 48
+LITTLE = 13
 
 
 @pytest.mark.parametrize("name", ["a.qcow2", "a.raw"])

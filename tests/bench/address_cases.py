@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import json
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 from tests.bench.calls import OUR_ADDRESS, PYTHON, SHELL_ADDRESS
 from tests.bench.case import Finding, Outcome
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any

@@ -5,11 +5,12 @@ Whose turn it is does not matter to an address: both agents are put to the very 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from tests.bench import calls
 from tests.bench.calls import ADDRESS_SIDES, OUR_ADDRESS, Call
 from tests.bench.speed import in_turns, row
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -18,8 +19,10 @@ if TYPE_CHECKING:
     from tests.bench.speed import Row
 
 NAMESPACE = "kvmha-bench"
-HERE, ABSENT = "10.78.0.100", "10.78.0.250"
-V4, V6 = "10.78.0.200", "2001:db8:78::200"
+HERE = "10.78.0.100"
+ABSENT = "10.78.0.250"
+V4 = "10.78.0.200"
+V6 = "2001:db8:78::200"
 MANY = 200
 """Addresses on a node that has many."""
 
@@ -45,8 +48,9 @@ while [ $number -lt {MANY} ]; do
 done
 """
 
-MOST_YARDSTICKS, LEAST_GAIN = 1.8, 3.0
-"""The aims of the monitor: processor time of the bare interpreter, and how much less than IPaddr2 takes."""
+# The aims of the monitor: processor time of the bare interpreter, and how much less than IPaddr2 takes.
+MOST_YARDSTICKS = 1.8
+LEAST_GAIN = 3.0
 
 
 def measure(stage: BenchGuests, runs: int, say: Callable[[str], None]) -> tuple[Row, ...]:

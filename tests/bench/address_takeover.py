@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 from tests.bench.address_cases import source
 from tests.bench.calls import ADDRESS_SIDES, OUR_ADDRESS, PYTHON, SHELL_ADDRESS
 from tests.bench.speed import Aim, median, percentile
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, Optional
@@ -82,7 +82,8 @@ class Takeover(Record):
 def missed(seen: list[Seen], event: str) -> Missed:
     """Return the middle of what was seen of an event."""
     pairs = [pair for pair in (one[event] for one in seen) if pair is not None]
-    waits, gaps = [pair[0] for pair in pairs], [pair[1] for pair in pairs]
+    waits = [pair[0] for pair in pairs]
+    gaps = [pair[1] for pair in pairs]
     return Missed(
         runs=len(seen),
         answered=len(pairs),

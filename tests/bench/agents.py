@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import Host
@@ -30,12 +31,15 @@ from tests.bench.cases import Outcome
 from tests.bench.replicas import Replicas
 from tests.bench.speed import Measurement, Speed, aims
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from tests.bench.address_takeover import Takeover
     from tests.bench.bench_runner import Say
 
-SPEED, ADDRESS, TAKEOVER, REPLICA, PROMOTION = "speed", "address", "takeover", "replica", "promotion"
+SPEED = "speed"
+ADDRESS = "address"
+TAKEOVER = "takeover"
+REPLICA = "replica"
+PROMOTION = "promotion"
 SETUPS = {f"{PROMOTION}-{way.key}": way for way in replica_promotion.WAYS}
 PARTS = (
     f"{SPEED} (guests), {ADDRESS} (cost and all cases of addresses), {TAKEOVER} (what clients miss of them), "

@@ -16,6 +16,7 @@ import tempfile
 import time
 import uuid as uuids
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Table
@@ -31,13 +32,14 @@ from tests.bench import backup_latency, backup_scale, bench_runner
 from tests.bench.tables import WIDTH
 from tests.private_libvirt import PrivateLibvirt
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
 BLOCK = 64 * 1024
 
-OURS, STREAM, PEER = "kvmha", "nbdcopy | restic backup --stdin", "virtnbdbackup"
+OURS = "kvmha"
+STREAM = "nbdcopy | restic backup --stdin"
+PEER = "virtnbdbackup"
 
 DEVICE = "/machine/peripheral/virtio-disk0/virtio-backend"
 
@@ -100,7 +102,8 @@ def _run(args: argparse.Namespace, host: Host) -> int:
         table.add_row(run.case, run.way, f"{run.seconds:.1f}", read, f"{run.stored / MIB:.1f} MiB")
     scale = Table("", "kvmha", "beside", "ratio", "aim", "memory", title=f"{args.size} MiB of data")
     for row in rows:
-        ours, theirs = f"{row.value:.1f} {row.unit}", f"{row.peer}: {row.peer_value:.1f}"
+        ours = f"{row.value:.1f} {row.unit}"
+        theirs = f"{row.peer}: {row.peer_value:.1f}"
         scale.add_row(
             row.case, ours, theirs, f"{row.value / row.peer_value:.2f}", str(row.aim), f"{row.memory_mib} MiB"
         )
@@ -197,7 +200,8 @@ def _run_peer(workplace: Workplace, case: str) -> Run:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         raise UserError(f"{PEER}: {done.stderr.strip().splitlines()[-1]}")
-    seconds, stored = time.monotonic() - begun, _size(folder) - before
+    seconds = time.monotonic() - begun
+    stored = _size(folder) - before
     return Run(way=PEER, case=case, seconds=seconds, read=stored, stored=stored)
 
 

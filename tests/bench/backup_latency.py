@@ -14,7 +14,8 @@ from tests.lab.drbd.test_story import boot_of, move
 from tests.lab.drbd.thin_pair import on_thin_volumes
 from tests.lab.drbd.writer import in_network, service
 
-ROUNDS, REST_S = 3, 40.0
+ROUNDS = 3
+REST_S = 40.0
 
 WRITE = """\
 import socket, sys, time
@@ -43,7 +44,8 @@ CHANGE = ("dd", "if=/dev/urandom", "of=/dev/drbd0", "bs=4M", "seek=1", "count=16
 
 def measure(host: Host, name: str) -> dict[str, float]:
     """Return by situation the milliseconds within which 99 of 100 writes were finished."""
-    lab, was_there = Lab(host, make_plan(name, nodes=2, kernel="uml")), load_plan(host, name) is not None
+    lab = Lab(host, make_plan(name, nodes=2, kernel="uml"))
+    was_there = load_plan(host, name) is not None
     try:
         if not was_there:
             lab.up(lambda _phase, _text: None)
@@ -55,13 +57,16 @@ def measure(host: Host, name: str) -> dict[str, float]:
 
 
 def _measure(pair: Pair, folder: Path) -> dict[str, float]:
-    host, (reader, home) = pair.host, pair.nodes
+    host = pair.host
+    (reader, home) = pair.nodes
     pair.wait("the guest answers", lambda: boot_of(pair))
     if pair.places(GUEST) != (home,):
         # The first node has the repository.
         move(pair, reader, home)
         pair.wait("the pair is well", pair.is_well)
-    resting, reading, whole = [], [], []
+    resting = []
+    reading = []
+    whole = []
     pids = [host.start(*in_network(pair, WRITE, *service(pair)), log=str(folder / "writes"))]
     try:
         for number in range(ROUNDS):

@@ -14,6 +14,7 @@ import threading
 import time
 import uuid as uuids
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.store import store_view
 from kvmha.features.backup.backup_job import Base, open_running_view
@@ -22,7 +23,6 @@ from kvmha.record import Record
 from tests import private_libvirt
 from tests.backup_workplace import MIB, Workplace
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -54,7 +54,8 @@ def measure(workplace: Workplace, libvirt: PrivateLibvirt) -> list[Row]:
     path = workplace.repository("10G").repository
     near = _restore_by_restic(workplace, path)
     with _distant(path) as address:
-        far_ours, far = _restore(workplace, address), _restore_by_restic(workplace, address)
+        far_ours = _restore(workplace, address)
+        far = _restore_by_restic(workplace, address)
     read, memory = _read_of_unchanged(workplace, libvirt)
     rows = (
         ("first backup, disk of 1 TiB", large, "of 10 GiB", small, 3.0),
@@ -84,7 +85,8 @@ def _start(libvirt: PrivateLibvirt, name: str, kind: str, path: Path) -> GuestId
 
 
 def _there_and_back(workplace: Workplace, libvirt: PrivateLibvirt, size: str) -> tuple[tuple[float, int], ...]:
-    image, restic = workplace.folder / f"{size}.qcow2", workplace.repository(size)
+    image = workplace.folder / f"{size}.qcow2"
+    restic = workplace.repository(size)
     subprocess.run(["qemu-img", "convert", "-O", "qcow2", workplace.disk, image], check=True)
     subprocess.run(["qemu-img", "resize", "-q", image, size], check=True)
     # With a key as restic makes it, which takes half a second to open.
@@ -99,10 +101,13 @@ def _there_and_back(workplace: Workplace, libvirt: PrivateLibvirt, size: str) ->
 
 
 def _read_of_unchanged(workplace: Workplace, libvirt: PrivateLibvirt) -> tuple[int, int]:
-    host, restic, guest = workplace.host, workplace.repository("10G"), _start(libvirt, "raw", "raw", workplace.disk)
+    host = workplace.host
+    restic = workplace.repository("10G")
+    guest = _start(libvirt, "raw", "raw", workplace.disk)
     with open_running_view(host, guest) as (first, _check):
         backup, _cost = store_view(host, restic, first)
-    host.wall_clock, costs = lambda: time.time() + 86_400, []
+    host.wall_clock = lambda: time.time() + 86_400
+    costs = []
     with open_running_view(host, guest, base=Base(id=backup.id, checkpoint=first.checkpoint)) as (second, _check):
         _seconds, memory = _timed(lambda: costs.append(store_view(host, restic, second)[1]))
     return costs[0].bytes_read, memory
@@ -120,7 +125,8 @@ def _restore_by_restic(workplace: Workplace, address: str) -> tuple[float, int]:
 
 def _run_restore(workplace: Workplace, *argv: object) -> tuple[float, int]:
     """Run it twice, so that each has its cache of the index; return the better run."""
-    folder, runs = workplace.folder / "restored", []
+    folder = workplace.folder / "restored"
+    runs = []
     for _ in range(2):
         runs.append(_timed(lambda: subprocess.run([*argv, folder], check=True, capture_output=True)))
         shutil.rmtree(folder)
@@ -130,7 +136,9 @@ def _run_restore(workplace: Workplace, *argv: object) -> tuple[float, int]:
 def _timed(call: Callable[[], object]) -> tuple[float, int]:
     """Return the seconds of a call, and the most MiB that this process and those that it starts had together."""
     os.sync()
-    before, is_over, most = set(_descendants(os.getpid())), threading.Event(), [0]
+    before = set(_descendants(os.getpid()))
+    is_over = threading.Event()
+    most = [0]
 
     def sample() -> None:
         while not is_over.wait(0.1):

@@ -7,6 +7,7 @@ whether it is alive is heard from the guest itself.
 from __future__ import annotations
 
 import uuid
+from typing import TYPE_CHECKING
 from xml.sax.saxutils import escape
 
 from kvmha.host import Host
@@ -19,7 +20,6 @@ from kvmha.tools.qemu import qemu_process
 from tests.bench import calls
 from tests.bench.calls import Call, Ran, Side
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import TypeVar

@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 import sys
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from kvmha.cli.lab_progress import progress_printer
 from kvmha.errors import UserError
@@ -12,7 +13,6 @@ from kvmha.host import CommandError, Host
 from kvmha.lab.lab import Lab, load_plan
 from kvmha.lab.plan import make_plan
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable, Iterator

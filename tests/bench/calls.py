@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.lab.plan import LabError
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.lab.lab import Lab
 
@@ -47,10 +47,12 @@ class Side(Record):
         return f"/usr/lib/ocf/resource.d/{self.provider}/{self.kind}"
 
 
-SHELL, OURS = Side(provider="heartbeat"), Side(provider="kvmha")
+SHELL = Side(provider="heartbeat")
+OURS = Side(provider="kvmha")
 SIDES = (SHELL, OURS)
 
-SHELL_ADDRESS, OUR_ADDRESS = Side(provider="heartbeat", kind="IPaddr2"), Side(provider="kvmha", kind="FloatingIP")
+SHELL_ADDRESS = Side(provider="heartbeat", kind="IPaddr2")
+OUR_ADDRESS = Side(provider="kvmha", kind="FloatingIP")
 ADDRESS_SIDES = (SHELL_ADDRESS, OUR_ADDRESS)
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 from tests.bench.bench_guests import Guest
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -22,7 +22,10 @@ REASON_LENGTH = 110
 
 # The deadlines of the cases, in seconds: shorter than is usual, so that the bench ends. Every agent that is not done by
 # then is killed with its process group, as Pacemaker does it.
-MONITOR, START, STOP, MIGRATE = 10.0, 12.0, 20.0, 20.0
+MONITOR = 10.0
+START = 12.0
+STOP = 20.0
+MIGRATE = 20.0
 
 
 class Step(Record):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -10,7 +11,6 @@ from tests.bench import cases_of_libvirt_outage, cases_of_metadata, cases_of_mig
 from tests.bench.calls import OURS, SHELL, SIDES
 from tests.bench.case import Case, Finding, Outcome, Trial, Unfit
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

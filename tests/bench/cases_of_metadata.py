@@ -36,7 +36,8 @@ virsh dominfo "$1" | grep -q "^Persistent: *yes" || echo "its definition in libv
 
 
 def uefi_and_tpm(trial: Trial) -> Finding:
-    stage, node = trial.stage, trial.node
+    stage = trial.stage
+    node = trial.node
     guest = trial.guest(f"uefi-{trial.side.provider}", UEFI)
     stage.run(node, "virsh", "define", guest.config)
     # The shell agent has one way to name a guest; ours has another one for those that libvirt keeps.

@@ -79,7 +79,8 @@ TUNED = """\
 
 
 def tuning_changed(trial: Trial) -> Finding:
-    stage, node = trial.stage, trial.node
+    stage = trial.stage
+    node = trial.node
     name = f"tuned-{trial.side.provider}"
     guest = trial.guest(name)
     stage.maintenance(False)

@@ -49,7 +49,8 @@ def tuning_wrong(trial: Trial) -> Finding:
 
 
 def a_dot_is_no_wildcard(trial: Trial) -> Finding:
-    other, guest = trial.guest("webX1"), trial.guest("web.1")
+    other = trial.guest("webX1")
+    guest = trial.guest("web.1")
     trial.start(other)
     without = _probe_without_libvirt(trial, guest, instance="another")
     return trial.finding(without == NOT_RUNNING, "while webX1 runs, and libvirt is stopped")

@@ -21,7 +21,8 @@ from tests.bench.tables import WIDTH, aim_lines
 
 LARGE = "/run/200-guests"
 HELPS = ("kvmha --version", "kvmha --help", "kvmha migrate --help")
-STATUS, WHATIF = "kvmha status", f"kvmha whatif --cib {LARGE}.xml kill n1"
+STATUS = "kvmha status"
+WHATIF = f"kvmha whatif --cib {LARGE}.xml kill n1"
 COMMANDS = (*HELPS, STATUS, "pcs status", "crm_mon -1", "kvmha guest list", "virsh list", WHATIF)
 
 SIMULATE = f"""\

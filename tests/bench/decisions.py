@@ -15,6 +15,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import TYPE_CHECKING
 from unittest import mock
 
 from rich.console import Console
@@ -37,7 +38,6 @@ from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import difference, simulated_events
 from tests import pacemaker
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -49,7 +49,8 @@ LIMIT_S = 1.0
 SLACK = 1.5
 """How far above n log n the growth may seem: one measurement of some tenths of a second is no better than that."""
 
-MOST_RUNS, MOST_GROWTH = 5, 12
+MOST_RUNS = 5
+MOST_GROWTH = 12
 
 GUEST_MIB = (1024, 2048, 2048, 4096, 8192)
 
@@ -84,9 +85,11 @@ def cib(nodes: int, guests: int) -> str:
     digest = hashlib.md5(b" <parameters/>\n").hexdigest()
     load = [0] * nodes
     history: list[list[str]] = [[] for _ in range(nodes)]
-    primitives, constraints = [], []
+    primitives = []
+    constraints = []
     for number, size in enumerate(sizes):
-        name, place = f"web{number}", load.index(min(load))
+        name = f"web{number}"
+        place = load.index(min(load))
         load[place] += size
         primitives.append(
             f'<primitive id="{name}" class="ocf" provider="kvmha" type="VirtualDomain">'
@@ -213,10 +216,12 @@ DEFINITION = (
 def measure_growth(host: Stopwatch, guests: int, folder: str) -> Growth:
     """Measure a cluster of three nodes."""
     text = cib(3, guests)
-    lost, larger = cib_reader.parse_tree(text), cib_reader.parse_tree(text)
+    lost = cib_reader.parse_tree(text)
+    larger = cib_reader.parse_tree(text)
     simulated_events.lose_node(lost, "n1")
     simulated_events.add_guest(larger, "new", {"hv_memory": 1024})
-    argv, more = (*crm_simulate.PLAN_ARGV, "--save-graph", f"{folder}/graph"), cib_reader.format_tree(larger)
+    argv = (*crm_simulate.PLAN_ARGV, "--save-graph", f"{folder}/graph")
+    more = cib_reader.format_tree(larger)
 
     def read(what: str, status: str = "") -> ClusterSnapshot:
         return gather.gather_snapshot(host, what, folder=folder, scheduler_status=status)
@@ -241,7 +246,8 @@ def measure_diff(host: Stopwatch, guests: int, folder: Path) -> float:
     """Return the seconds of what kvmha cluster diff does itself."""
     nodes = (f"  - {{name: n{n}, addresses: [10.0.0.{n}], fencing: {{agent: fence_ipmilan}}}}\n" for n in (1, 2, 3))
     listed = (f"  - {{name: web{n}, definition: web{n}.xml, prefers: n{n % 3 + 1}}}\n" for n in range(guests))
-    text, path = f"cluster: demo\nnodes:\n{''.join(nodes)}guests:\n{''.join(listed)}", f"{folder}/cluster.yaml"
+    text = f"cluster: demo\nnodes:\n{''.join(nodes)}guests:\n{''.join(listed)}"
+    path = f"{folder}/cluster.yaml"
     for number in range(guests):
         (folder / f"web{number}.xml").write_text(DEFINITION.format(number))
 
@@ -296,7 +302,8 @@ def timed(call: Callable[[], object]) -> tuple[object, float]:
 
 def growth(rows: list[Row]) -> float:
     """Return how much faster than n log n the time of N+1 grows, from the first row to the last; 1 is as fast."""
-    first, last = rows[0], rows[-1]
+    first = rows[0]
+    last = rows[-1]
     fair = (last.guests * math.log(last.guests)) / (first.guests * math.log(first.guests))
     return (last.n_plus_one_s / first.n_plus_one_s) / fair
 
@@ -317,8 +324,10 @@ def show(rows: list[Row], grown: list[Row]) -> bool:
                 str(row.memory_mib),
             )
         console.print(table)
-    largest, speed = rows[-1], growth(grown)
-    is_fast, is_even = largest.decisions_s < LIMIT_S, speed <= SLACK
+    largest = rows[-1]
+    speed = growth(grown)
+    is_fast = largest.decisions_s < LIMIT_S
+    is_even = speed <= SLACK
     word = "" if is_fast else "not "
     console.print(
         f"our part at {largest.nodes} x {largest.guests} is {word}under {LIMIT_S:g} s: {largest.decisions_s:.2f} s "

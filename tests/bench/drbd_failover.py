@@ -34,7 +34,8 @@ def main(words: list[str]) -> int:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    lab, results = StoryLab(host, make_plan("bench", nodes=2, kernel=UML)), {}
+    lab = StoryLab(host, make_plan("bench", nodes=2, kernel=UML))
+    results = {}
     try:
         with tempfile.TemporaryDirectory() as folder:
             pair = earlier_pair.set_up(lab, build_release(CHECKOUT, earlier_pair.EARLIER, Path(folder)))

@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
@@ -24,7 +25,6 @@ from tests.bench.failover_setups import SETUPS, SetupSwitcher
 from tests.bench.power_cut import PowerCut, PowerCutter
 from tests.bench.speed import median
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from tests.bench.bench_runner import Say
 
@@ -103,7 +103,8 @@ def _run(args: argparse.Namespace, host: Host) -> int:
 
 
 def _measure(args: argparse.Namespace, host: Host, lab: Lab, say: Say) -> Result:
-    wardrobe, cutter = SetupSwitcher(lab), PowerCutter(host, lab)
+    wardrobe = SetupSwitcher(lab)
+    cutter = PowerCutter(host, lab)
     say("making the configurations")
     wardrobe.prepare()
     setups = [setup for setup in SETUPS if not args.only or setup.key in args.only]

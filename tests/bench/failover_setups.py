@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 import uuid
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.lab import bmc, cluster_setup
@@ -20,14 +21,14 @@ from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
     from kvmha.lab.lab import Lab
     from kvmha.lab.plan import LabPlan
 
-GUEST, ADDRESS = "web1", cluster_setup.FLOATING_IP
+GUEST = "web1"
+ADDRESS = cluster_setup.FLOATING_IP
 CIB = "/run/kvmha-bench/cib.xml"
 COROSYNC_CONF = "/etc/corosync/corosync.conf"
 CALM_LIMIT = 180
@@ -214,7 +215,8 @@ class SetupSwitcher:
         if configuration is None:
             raise LabError("the lab's cluster has no configuration")
         for name in SECTIONS:
-            old, new = configuration.find(name), wanted.find(f"configuration/{name}")
+            old = configuration.find(name)
+            new = wanted.find(f"configuration/{name}")
             if old is not None:
                 configuration.remove(old)
             if name == "crm_config":

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 from tests.bench.failover_setups import DEFAULTS, KEPT, OURS, SETUPS
 from tests.bench.speed import Aim, median
 from tests.bench.tables import WIDTH, aim_lines
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from tests.bench.failover import Result
     from tests.bench.power_cut import PowerCut
@@ -61,9 +61,12 @@ def summaries(cuts: dict[str, tuple[PowerCut, ...]]) -> tuple[Summary, ...]:
 def aims(found: tuple[Summary, ...]) -> tuple[Aim, ...]:
     """Return what was aimed at, as far as the setups for it were run."""
     by_key = {one.key: one.medians for one in found}
-    ours, defaults = by_key.get(OURS.key, {}), by_key.get(DEFAULTS.key, {})
+    ours = by_key.get(OURS.key, {})
+    defaults = by_key.get(DEFAULTS.key, {})
     made = []
-    after, whole, theirs = ours.get("after_lost"), ours.get("started"), defaults.get("started")
+    after = ours.get("after_lost")
+    whole = ours.get("started")
+    theirs = defaults.get("started")
     if after is not None:
         made.append(_at_most("lost to answering less the guest's own boot, seconds, at most", MOST_AFTER_LOST, after))
     if whole is not None and theirs:

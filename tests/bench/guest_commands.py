@@ -11,6 +11,7 @@ import json
 import subprocess
 import tempfile
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.record import Record
@@ -20,7 +21,6 @@ from tests.bench.speed import Aim, median
 from tests.lab.shared_folder import share
 from tests.lab.small_guests import BOOT_SECTOR
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -28,7 +28,9 @@ if TYPE_CHECKING:
 
 INSTALLED = "installed"
 
-POOL, FILES, DESCRIPTION = "/srv/bench-pool", "/srv/bench-files", "/etc/kvmha/cluster.yaml"
+POOL = "/srv/bench-pool"
+FILES = "/srv/bench-files"
+DESCRIPTION = "/etc/kvmha/cluster.yaml"
 
 # The guest is a boot sector: it does not hear its power button, and has no first boot, whose time would be its own.
 FIELDS = f"memory=64 vcpu=1 disk=16M network=none image={FILES}/boot.raw options.force_stop=true"

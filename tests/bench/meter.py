@@ -22,8 +22,8 @@ import select
 import signal
 import sys
 import time
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
@@ -31,8 +31,16 @@ LINGER = 3.0
 """Seconds in which what a command left behind has to end, to be counted and then killed."""
 
 PR_SET_CHILD_SUBREAPER = 36
-PTRACE_CONT, PTRACE_GETEVENTMSG, PTRACE_SEIZE, PTRACE_LISTEN = 7, 0x4201, 0x4206, 0x4208
-EVENT_FORK, EVENT_VFORK, EVENT_CLONE, EVENT_EXEC, EVENT_EXIT, EVENT_STOP = 1, 2, 3, 4, 6, 128
+PTRACE_CONT = 7
+PTRACE_GETEVENTMSG = 0x4201
+PTRACE_SEIZE = 0x4206
+PTRACE_LISTEN = 0x4208
+EVENT_FORK = 1
+EVENT_VFORK = 2
+EVENT_CLONE = 3
+EVENT_EXEC = 4
+EVENT_EXIT = 6
+EVENT_STOP = 128
 BIRTHS = (EVENT_FORK, EVENT_VFORK, EVENT_CLONE)
 EXITKILL = 1 << 20
 OPTIONS = sum(1 << event for event in (*BIRTHS, EVENT_EXEC, EVENT_EXIT)) | EXITKILL
@@ -48,7 +56,8 @@ libc.ptrace.argtypes = (ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_
 
 def timed(argv: list[str], env: dict[str, str], timeout: float) -> dict[str, Any]:
     """Run a command, its process group killed when the time is up, and return its end, its time and its cost."""
-    out, err = os.memfd_create("out"), os.memfd_create("err")
+    out = os.memfd_create("out")
+    err = os.memfd_create("err")
     begun = time.monotonic()
     pid = os.posix_spawn(
         argv[0],
@@ -89,7 +98,8 @@ def _ends(held: int, timeout: float) -> bool:
 
 def _cpu_of_orphans() -> float:
     """Return the processor time of what a command left behind, waiting a moment for its end."""
-    seconds, until = 0.0, time.monotonic() + LINGER
+    seconds = 0.0
+    until = time.monotonic() + LINGER
     while time.monotonic() < until:
         try:
             pid, _, used = os.wait4(-1, os.WNOHANG)
@@ -113,7 +123,8 @@ def _children() -> list[int]:
 
 def counted(argv: list[str], env: dict[str, str], timeout: float) -> dict[str, Any]:
     """Run a command under trace and return its end, the processes and threads that it was, and their memory."""
-    out, err = os.memfd_create("out"), os.memfd_create("err")
+    out = os.memfd_create("out")
+    err = os.memfd_create("err")
     pid = os.fork()
     if not pid:
         _become(argv, env, out, err)
@@ -159,7 +170,9 @@ class Census:
     def __init__(self, first: int) -> None:
         self.first = first
         self.alive = {first}
-        self.processes, self.threads, self.programs = 1, 0, 0
+        self.processes = 1
+        self.threads = 0
+        self.programs = 0
         self.largest_kib = self.together_kib = 0
         self.rc = 0
         self.is_killed = False

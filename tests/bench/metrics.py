@@ -15,6 +15,7 @@ import sys
 import tempfile
 import threading
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Table
@@ -27,13 +28,13 @@ from tests.bench.bench_guests import IDLE, RESOURCE
 from tests.bench.speed import Aim, median, percentile
 from tests.bench.tables import aim_lines
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.lab.lab import Lab
 
 PACKAGE = "prometheus-libvirt-exporter"
 FOLDER = "/opt/bench-exporter"
-OURS, DEBIANS = "kvmha-exporter", "bench-libvirt-exporter"
+OURS = "kvmha-exporter"
+DEBIANS = "bench-libvirt-exporter"
 PORTS = {OURS: 9664, DEBIANS: 9180}
 """Debian's is not at its own port: ours would leave libvirt's metrics to it."""
 
@@ -41,7 +42,8 @@ MOVED = "web1"
 PAUSE_S = 5.0
 """Seconds between two scrapes: what ours has read serves all clients for that long."""
 
-AIM_SECONDS, AIM_PROCESSOR_MS = 0.3, 60.0
+AIM_SECONDS = 0.3
+AIM_PROCESSOR_MS = 60.0
 
 DISK = f"{CONFIG_FOLDER}/bench.img"
 DEVICES = f"""\

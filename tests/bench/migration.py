@@ -12,6 +12,7 @@ from __future__ import annotations
 import argparse
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import Host
@@ -20,7 +21,6 @@ from kvmha.record import plain
 from tests.bench import bench_runner, migration_plot, migration_tables
 from tests.bench.migration_runs import RATES, RESTARTED, SHELL, WAYS, Migrator, Run
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from tests.bench.bench_runner import Say
 

@@ -7,17 +7,23 @@ from html import escape
 Curve = tuple[tuple[float, float], ...]
 """Seconds, and the MiB that remained."""
 
-WIDTH, HEIGHT = 720, 360
-LEFT, RIGHT, TOP, BOTTOM = 60, 20, 40, 50
+WIDTH = 720
+HEIGHT = 360
+LEFT = 60
+RIGHT = 20
+TOP = 40
+BOTTOM = 50
 COLOURS = ("#0b6fa4", "#c0392b", "#6c8f2f", "#8e5ea2")
-TEXT_WIDTH, TEXT_HEIGHT = 72, 12
+TEXT_WIDTH = 72
+TEXT_HEIGHT = 12
 
 
 def svg(curves: dict[str, Curve]) -> str:
     """Return the picture; the curves by what is said of them."""
     end = max((at for curve in curves.values() for at, _ in curve), default=0.0) or 1.0
     top = max((left for curve in curves.values() for _, left in curve), default=0.0) or 1.0
-    width, height = WIDTH - LEFT - RIGHT, HEIGHT - TOP - BOTTOM
+    width = WIDTH - LEFT - RIGHT
+    height = HEIGHT - TOP - BOTTOM
 
     def point(at: float, left: float) -> str:
         return f"{LEFT + at / end * width:.1f},{TOP + (1 - left / top) * height:.1f}"
@@ -44,7 +50,8 @@ def text(curve: Curve, title: str) -> str:
     """Return one curve in letters."""
     if not curve:
         return f"{title}: nothing was seen"
-    end, top = max(at for at, _ in curve) or 1.0, max(left for _, left in curve) or 1.0
+    end = max(at for at, _ in curve) or 1.0
+    top = max(left for _, left in curve) or 1.0
     grid = [[" "] * TEXT_WIDTH for _ in range(TEXT_HEIGHT)]
     for at, left in curve:
         column = min(int(at / end * (TEXT_WIDTH - 1)), TEXT_WIDTH - 1)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.lab.failover_observer import FailoverObserver
@@ -15,7 +16,6 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon
 from tests.lab.root_qemu import set_qemu_as_root
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.lab import Lab
@@ -32,7 +32,9 @@ TIMEOUT_S = 50
 RATES = {"idle": 0.0, "half": 0.5, "equal": 1.0, "twice": 2.0}
 """What a guest writes, as a share of what the path carries."""
 
-COMPLETED, STAYED, RESTARTED = "completed", "aborted, alive", "restarted"
+COMPLETED = "completed"
+STAYED = "aborted, alive"
+RESTARTED = "restarted"
 
 SETTLE_LIMIT = 180.0
 ANSWER_LIMIT = 120.0
@@ -112,7 +114,8 @@ class Migrator:
             self._wait_answers(seen, way.guest)
             self._say(way.guest, f"dirty {round(RATES[rate] * PATH_MIB_S)} {HOT_MIB}" if RATES[rate] else "dirty 0")
             seen.read(3.0)
-            boot, source = seen.boot_id(way.guest), self._place(way.guest)
+            boot = seen.boot_id(way.guest)
+            source = self._place(way.guest)
             target = next(node.name for node in self._lab.plan.nodes if node.name != source)
             curve: list[tuple[float, float]] = []
             since = self._host.wall_clock()

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 from tests.bench import migration_plot
 from tests.bench.migration_runs import COMPLETED, HYBRID, OURS, RATES, RESTARTED, SHELL, STAYED, WAYS, Run
 from tests.bench.speed import median
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from tests.bench.migration_plot import Curve
 

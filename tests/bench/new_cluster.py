@@ -11,6 +11,7 @@ import argparse
 import json
 import sys
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from kvmha.cli.lab_progress import progress_printer
 from kvmha.host import Host
@@ -21,13 +22,13 @@ from kvmha.record import Record, plain
 from tests.bench import bench_runner
 from tests.lab.cloud_image import ensure_cloud_image
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from tests.bench.bench_runner import Say
 
-DISK, ADDRESS = "/dev/san1", "10.77.0.60"
+DISK = "/dev/san1"
+ADDRESS = "10.77.0.60"
 
 IMAGE = "debian-12.raw"
 
@@ -173,7 +174,8 @@ def _bare_lab(args: argparse.Namespace, host: Host, image: str) -> Iterator[Lab]
 
 
 def _measure(host: Host, lab: Lab, commands: tuple[str, ...], say: Say) -> Result:
-    begun, seconds = host.now(), []
+    begun = host.now()
+    seconds = []
     for command in commands:
         say(f"# {command}")
         start = host.now()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.lab.failover_observer import FailoverObserver
 from kvmha.lab.plan import LabError
 from kvmha.policy import failover_timeline as timeline
@@ -10,7 +12,6 @@ from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import cluster_log
 from tests.bench.failover_setups import ADDRESS, GUEST
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.lab.lab import Lab

@@ -7,13 +7,14 @@ score. A device that is held open is a real one.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 from tests.bench import calls
 from tests.bench.calls import Call, Side
 from tests.bench.case import Finding, Outcome
 from tests.drbd_recordings import recorded
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 

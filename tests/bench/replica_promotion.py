@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import copy
 import re
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.host import CommandError
@@ -18,7 +19,6 @@ from kvmha.record import Record
 from kvmha.tools.systemd import cluster_log
 from tests.bench.speed import Aim, median
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -331,7 +331,8 @@ class ReplicaCluster:
                 raise LabError(f"{survivor} does not answer")
             at = self._host.wall_clock()
             self._lab.power(victim, "off")
-            noticed, promoted = self._line(fd, LIMIT), self._line(fd, LIMIT)
+            noticed = self._line(fd, LIMIT)
+            promoted = self._line(fd, LIMIT)
         finally:
             self._host.end(pid)
         self._lab.power(victim, "on")
@@ -356,7 +357,8 @@ class ReplicaCluster:
         import os
         import select
 
-        text, until = b"", self._host.now() + limit
+        text = b""
+        until = self._host.now() + limit
         while not text.endswith(b"\n"):
             if not select.select([fd], [], [], max(until - self._host.now(), 0.0))[0]:
                 return None

@@ -6,19 +6,21 @@ yardstick alike; the multiples are what to look at. The nodes have no cluster: n
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.lab.plan import LabError
 from tests.bench import calls
 from tests.bench.calls import EXECUTOR, Call, Job, Side
 from tests.bench.speed import YARDSTICK, Aim, Speed, in_turns, row
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from kvmha.lab.lab import Lab
     from tests.bench.speed import Row
 
-SHELL_REPLICA, OUR_REPLICA = Side(provider="linbit", kind="drbd"), Side(provider="kvmha", kind="DRBD")
+SHELL_REPLICA = Side(provider="linbit", kind="drbd")
+OUR_REPLICA = Side(provider="kvmha", kind="DRBD")
 REPLICA_SIDES = (SHELL_REPLICA, OUR_REPLICA)
 
 QUESTION = "drbdsetup events2 --now"
@@ -119,7 +121,8 @@ def _question(lab: Lab, node: str, runs: int, yardstick: float) -> Row:
 def aims(rows: list[Row]) -> tuple[Aim, ...]:
     """Return what was aimed at with the monitor, and what came of it."""
     found = {(one.action, one.agent): one for one in rows}
-    yardstick, question = found[YARDSTICK, ""], found[QUESTION, ""]
+    yardstick = found[YARDSTICK, ""]
+    question = found[QUESTION, ""]
     shell, ours = (found["monitor", side.name] for side in REPLICA_SIDES)
     multiple = (ours.cpu - question.cpu) / yardstick.cpu
     what = f"processor time beside one {QUESTION}, times {YARDSTICK}, at most"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import CommandError
 from kvmha.lab import kvmha_package
 from kvmha.lab.lab import Lab
@@ -14,7 +16,6 @@ from tests.bench.replica_speed import REPLICA_SIDES
 from tests.bench.speed import Speed
 from tests.lab.drbd.pair import Pair
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from tests.bench.bench_runner import Say

@@ -27,13 +27,16 @@ from tests.lab import earlier_release, small_guests
 from tests.lab.cluster_site import SHARED, ClusterSites, two_clusters
 from tests.lab.fresh_cluster import newest
 
-EARLIER, THIS = "29fb8672", "this tree"
-GUEST, GUESTS = "rec1", 10
+EARLIER = "29fb8672"
+THIS = "this tree"
+GUEST = "rec1"
+GUESTS = 10
 
 WAYS = {"switch": "ab", "back": "ba"}
 """By the verb, the site that the guest leaves and the one that it comes to."""
 
-UNIT, EVENTS = "bench-events", "/run/bench-events"
+UNIT = "bench-events"
+EVENTS = "/run/bench-events"
 LISTEN = (
     "systemd-run", "--quiet", "--collect", f"--unit={UNIT}", f"--property=StandardOutput=truncate:{EVENTS}",
     "stdbuf", "-oL", "virsh", "qemu-monitor-event", "--loop",
@@ -54,7 +57,8 @@ def main(words: list[str]) -> int:
 
 def _run(args: argparse.Namespace, _host: Host) -> int:
     with tempfile.TemporaryDirectory(dir="/var/tmp") as name, contextlib.redirect_stdout(sys.stderr):
-        folder, packages = Path(name), {THIS: Path(newest(CHECKOUT))}
+        folder = Path(name)
+        packages = {THIS: Path(newest(CHECKOUT))}
         if not args.loss:
             (folder / "earlier").mkdir()
             packages = {

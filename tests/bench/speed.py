@@ -6,12 +6,13 @@ time come from timed runs, the number of processes and their memory from a count
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.lab.plan import LabError
 from kvmha.record import Record
 from tests.bench import calls
 from tests.bench.calls import OURS, PYTHON, SIDES, Call, Job, Ran, Side
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -83,7 +84,8 @@ def median(values: list[float]) -> float:
 
 def row(action: str, agent: str, timed: list[Ran], counted: Ran, yardstick: float) -> Row:
     """Return the row for the runs of one action."""
-    wall, cpu = [ran.wall for ran in timed], [ran.cpu for ran in timed]
+    wall = [ran.wall for ran in timed]
+    cpu = [ran.cpu for ran in timed]
     return Row(
         action=action,
         agent=agent,
@@ -135,7 +137,8 @@ def in_turns(
         return jobs
 
     # The first round only warms the caches.
-    rounds, last = [turn("timed") for _ in range(runs + 1)], turn("counted")
+    rounds = [turn("timed") for _ in range(runs + 1)]
+    last = turn("counted")
     plan = [pair for each in rounds for pair in each] + last
     done = list(zip((key for key, _ in plan), calls.run(lab, node, [made for _, made in plan], before=before)))
     timed: dict[Key, list[Ran]] = {}

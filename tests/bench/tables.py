@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from typing import TYPE_CHECKING
 
 from rich.console import Console
 from rich.table import Table
@@ -11,7 +12,6 @@ from tests.bench import address_takeover, replica_promotion
 from tests.bench.calls import ADDRESS_SIDES, OUR_ADDRESS, SHELL_ADDRESS, SIDES
 from tests.bench.replica_speed import REPLICA_SIDES
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from tests.bench.address_takeover import Takeover
     from tests.bench.agents import Result

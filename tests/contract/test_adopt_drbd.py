@@ -54,7 +54,9 @@ STATE = """
   <lrm id="{number}"><lrm_resources/></lrm>
 </node_state>"""
 
-PROMOTED, RUNNING, STOPPED = 8, 0, 7
+PROMOTED = 8
+RUNNING = 0
+STOPPED = 7
 
 
 @pytest.fixture(scope="module")

@@ -28,7 +28,8 @@ class System:
     """apt with a state of its own, as a node's access."""
 
     def __init__(self, folder, installed, offered, machine="1"):
-        self.host, self.folder = Host(), folder
+        self.host = Host()
+        self.folder = folder
         (folder / "status").write_text("".join(describe(*package) for package in installed))
         (folder / "Packages").write_text("".join(describe(name, "2", OFFERED + rest) for name, rest in offered.items()))
         (folder / "sources").write_text(f"deb [trusted=yes] file:{folder} ./\n")

@@ -46,7 +46,8 @@ def bash(checkout, tmp_path):
 
     def type_line(line: str, until: str) -> str:
         os.write(ours, line.encode())
-        printed, end = "", time.monotonic() + TIMEOUT_S
+        printed = ""
+        end = time.monotonic() + TIMEOUT_S
         while until not in printed:
             assert select.select([ours], [], [], max(0.0, end - time.monotonic()))[0], printed
             printed += os.read(ours, 65536).decode()

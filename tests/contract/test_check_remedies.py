@@ -100,7 +100,8 @@ def of_this_release(text: str) -> str:
 
 @pytest.mark.parametrize("name", [name for name in CASES if offered(name)])
 def test_what_is_offered_mends_and_disturbs_nothing(name, warm_pcs, tmp_path):
-    (example, change), rule = CASES[name], name.partition(",")[0]
+    (example, change) = CASES[name]
+    rule = name.partition(",")[0]
     conf, text = examples.texts(example, change)
     before = of_this_release(text).replace("<status/>", status(example))
     files = {"--corosync_conf": tmp_path / "corosync.conf", "-f": tmp_path / "cib.xml"}

@@ -30,7 +30,8 @@ def closed_port():
 
 
 def test_a_disk_of_nbd_is_read_until_its_server_has_gone(tmp_path, closed_port):
-    host, path = Host(), tmp_path / "s"
+    host = Host()
+    path = tmp_path / "s"
     (tmp_path / "disk").write_bytes(bytes(4096))
     image = Image(kind="network", protocol="nbd", name="web1", servers=({"socket": str(path)},))
     with subprocess.Popen(("qemu-nbd", "-t", "-f", "raw", "-x", "web1", "-k", path, tmp_path / "disk")) as server:

@@ -24,7 +24,9 @@ class System:
     """A root with packages of its own, as a node's access for ``query_updates``."""
 
     def __init__(self, folder, manager):
-        self.folder, self.manager, self.name = folder, manager, manager.name
+        self.folder = folder
+        self.manager = manager
+        self.name = manager.name
         (folder / "dnf.conf").write_text("[main]\n")
         (folder / "repos").mkdir()
         self.options = {

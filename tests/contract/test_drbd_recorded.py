@@ -93,7 +93,8 @@ def test_a_case_is_read_alike_whatever_the_version(version, case):
     want = WANT_OF_9 if version.startswith("9") and case in WANT_OF_9 else WANT
     ours, theirs, level, value = want[case]
     (seen,) = parse_events(recorded(version, case))
-    (volume,), (peer,) = seen.volumes, seen.peers
+    (volume,) = seen.volumes
+    (peer,) = seen.peers
     (copy,) = peer.volumes
     assert f"{seen.role} {volume.disk}" == ours
     assert f"{peer.connection} {peer.role} {copy.replication} {copy.disk}" == theirs

@@ -16,7 +16,9 @@ pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or Host().which("nft") is None, reason="needs root and nft(8) for machines of its own"
 )
 
-PEER, NODE, STORAGE = 11, 12, 9
+PEER = 11
+NODE = 12
+STORAGE = 9
 NFS = "2049"
 
 ECHO = """\
@@ -50,7 +52,8 @@ for line in sys.stdin:
 @pytest.fixture(scope="module")
 def network():
     """A node, its peer, and the storage of its guests, all in the network of corosync's link 0."""
-    switch, machines = Switch(), {number: Machine() for number in (PEER, NODE, STORAGE)}
+    switch = Switch()
+    machines = {number: Machine() for number in (PEER, NODE, STORAGE)}
     for number, machine in machines.items():
         switch.plug(machine, number)
     servers = [machine.start(PYTHON, "-IS", "-c", ECHO, NFS) for machine in machines.values()]
@@ -66,7 +69,8 @@ def network():
 @pytest.fixture
 def struck(network):
     """Return a function that makes a fault on the node, and returns one that undoes it."""
-    described, made = Node(), []
+    described = Node()
+    made = []
     furnish(described)
 
     def undo(check=True):

@@ -19,7 +19,8 @@ pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("ip") or not shutil.which("unshare") or not os.access(PYTHON, os.X_OK),
     reason="needs root, ip(8), unshare(1) and the system's Python for machines of its own",
 )
-V4, V6 = "10.77.0.100", "2001:db8::100"
+V4 = "10.77.0.100"
+V6 = "2001:db8::100"
 both = pytest.mark.parametrize("ip", [V4, V6], ids=["v4", "v6"])
 
 

@@ -42,7 +42,8 @@ class Node:
     """A folder for the files of n1, where Pacemaker runs and n2 coordinates."""
 
     def __init__(self, checkout, folder):
-        self.folder, self.root = folder, cib.parse_tree(CONFIGURATION)
+        self.folder = folder
+        self.root = cib.parse_tree(CONFIGURATION)
         text = (checkout / "handlers/has-work").read_text()
         self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc|sys|dev(?=/bus))/", rf"{folder}/\1/", text))
         self.answer(systemctl="", crm_node="echo n1", crmadmin="echo 'Designated Controller is: n2'", lvs="")
@@ -61,7 +62,8 @@ class Node:
 
     def list_started(self, names=TIMERS):
         self.put("/var/lib/pacemaker/cib/cib.xml", cib.format_tree(self.root))
-        env, script = {"PATH": f"{self.folder}/bin:/usr/bin:/bin"}, self.folder / "has-work"
+        env = {"PATH": f"{self.folder}/bin:/usr/bin:/bin"}
+        script = self.folder / "has-work"
         done = {name: subprocess.run(["sh", script, name], env=env, capture_output=True, check=False) for name in names}
         assert {(each.returncode in (0, 1), each.stderr) for each in done.values()} == {(True, b"")}
         return [name for name, each in done.items() if each.returncode == 0]
@@ -150,7 +152,9 @@ def test_a_thin_snapshot_by_hand_is_watched_also_without_a_cluster(node):
     ("ages", "has_problem"), [((10, 270), False), ((10, 300), False), ((-60,), False), ((10,), True), ((), False)]
 )
 def test_the_pools_are_measured_when_the_command_would(node, ages, has_problem):
-    problems, now, host = (PoolProblem(level="bad", said="full"),) * has_problem, time.time(), FakeHost()
+    problems = (PoolProblem(level="bad", said="full"),) * has_problem
+    now = time.time()
+    host = FakeHost()
     samples = [PoolSample(name=f"p{age}", kind="folder", place="/p", at=now - age, problems=problems) for age in ages]
     stored_samples.write_latest(host, samples)
     node.put(stored_samples.LATEST, host.read(stored_samples.LATEST))

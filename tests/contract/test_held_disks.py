@@ -36,7 +36,9 @@ class Pair(Cluster):
     """A described pair after a cold start; ``scores`` are those that are not the best, by node and disk."""
 
     def __init__(self, folder, described, scores=()):
-        self.folder, self.path, self.described = folder, folder / "running.xml", described
+        self.folder = folder
+        self.path = folder / "running.xml"
+        self.described = described
         states = ""
         for number in (1, 2):
             values = {disk.name: dict(scores).get((f"n{number}", disk.name), 10000) for disk in described.drbd}

@@ -11,7 +11,8 @@ from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import move_constraint
 
 HOST = Host()
-LATER, LONG_AGO = 2_000_000_000, 1_500_000_000
+LATER = 2_000_000_000
+LONG_AGO = 1_500_000_000
 
 MEMBER = 'in_ccm="true" crmd="online" join="member" expected="member"'
 LEFT = 'in_ccm="false" crmd="offline" join="down" expected="down"'

@@ -90,10 +90,8 @@ MORE_CASES = {
 
 def boot(place, name):
     """Return the name that the guest prints; it is emulated, as a KVM may be there and run no firmware."""
-    domain, log = (
-        ElementTree.fromstring(place.kvmha(("guest", "show", name, "--xml")).out),
-        place.folder / f"{name}.log",
-    )
+    domain = ElementTree.fromstring(place.kvmha(("guest", "show", name, "--xml")).out)
+    log = place.folder / f"{name}.log"
     domain.set("type", "qemu")
     domain.remove(domain.find("cpu"))
     ElementTree.SubElement(domain.find("devices/serial"), "log", file=str(log))
@@ -113,7 +111,8 @@ def boot(place, name):
 
 @pytest.mark.parametrize("case", [*CASES, *(pytest.param(case, marks=slow) for case in MORE_CASES)])
 def test_the_disk_that_the_import_names_is_booted(node, case):  # noqa: F811
-    (write, firmware, disk), name = {**CASES, **MORE_CASES}[case], case.replace(" ", "-")
+    (write, firmware, disk) = {**CASES, **MORE_CASES}[case]
+    name = case.replace(" ", "-")
     folder = node.folder / name
     folder.mkdir()
     write(folder)

@@ -36,7 +36,8 @@ def test_a_system_that_is_not_known_stays_as_it_is(tmp_path, monkeypatch):
 def test_debian_is_converted_and_keeps_its_address(tmp_path, monkeypatch):
     # /dev/kvm may be there, and not run a kernel.
     monkeypatch.setenv("LIBGUESTFS_BACKEND_SETTINGS", "force_tcg")
-    host, disk = Host(), str(tmp_path / "disk.qcow2")
+    host = Host()
+    disk = str(tmp_path / "disk.qcow2")
     qemu_img("convert", "-f", "raw", "-O", "qcow2", installed_debian.ensure_debian(host), disk)
     devices = imported_disks.run_virt_v2v(host, [(disk, "qcow2")], (), print)
     assert devices == VIRTIO

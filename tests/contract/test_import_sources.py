@@ -106,12 +106,14 @@ SOURCES = {
 @pytest.mark.parametrize("kind", list(SOURCES))
 def test_a_copy_that_is_continued_is_equal_and_has_its_holes(kind, folder, raw, tmp_path, monkeypatch):
     monkeypatch.setattr(copier, "SLICE", 3 * MIB)
-    path, copy = SOURCES[kind](folder, raw), tmp_path / "copy"
+    path = SOURCES[kind](folder, raw)
+    copy = tmp_path / "copy"
     qemu_img("create", "-f", "qcow2", copy, "8M")
     target = BlockAccess(options={"driver": "qcow2", "file": {"driver": "file", "filename": str(copy)}})
     before = {file: (file.stat().st_mtime_ns, file.read_bytes()) for file in folder.iterdir()}
     with opened(path) as source:
-        (disk,), stamp = source.disks.values(), source.query_stamp()
+        (disk,) = source.disks.values()
+        stamp = source.query_stamp()
         done = next(copier.copy_slices(Host(), disk.pieces, target, 0))
         assert (done, source_disks.measure_data(Host(), disk) > 0) == (3 * MIB, True)
     with opened(path) as source:
@@ -150,7 +152,8 @@ def test_a_descriptor_is_checked(folder, raw, lines, message):
 
 
 def test_a_sparse_disk_is_checked(folder, raw):
-    path, disk = make_vmx(folder, raw, "monolithicSparse"), folder / "new1.vmdk"
+    path = make_vmx(folder, raw, "monolithicSparse")
+    disk = folder / "new1.vmdk"
     whole = disk.read_bytes()
     disk.write_bytes(whole[: -(1 << 16)])
     assert_refused(path, "is damaged or truncated")
@@ -188,7 +191,8 @@ def test_an_image_whose_map_fails_is_not_taken_for_whole(folder, raw, monkeypatc
 
 
 def test_an_image_whose_tables_are_cut_off_is_not_taken_for_empty(folder, raw):
-    path, disk = make_vmx(folder, raw, "monolithicSparse"), folder / "new1.vmdk"
+    path = make_vmx(folder, raw, "monolithicSparse")
+    disk = folder / "new1.vmdk"
     whole = disk.read_bytes()
     disk.write_bytes(whole[:56] + (len(whole) // 512).to_bytes(8, "little") + whole[64:])
     assert_refused(path, "is damaged or truncated")
@@ -314,7 +318,8 @@ def test_a_volume_of_proxmox_has_another_stamp_after_a_write(tmp_path, raw):
     (tmp_path / "pvesm").chmod(0o755)
 
     def find(path):
-        argv, env = commands.volume_argv(f"storage:{path}"), {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
+        argv = commands.volume_argv(f"storage:{path}")
+        env = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
         return commands.parse_volume(Host().run(*argv, timeout=60, env=env).out)
 
     assert find("rbd:pool/vm-101-disk-0:id=admin") == commands.Volume(

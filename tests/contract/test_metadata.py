@@ -134,7 +134,8 @@ def test_it_satisfies_the_dtd_of_ocf_tester(document, tmp_path):
 @needs_python
 def test_every_parameter_is_explained(document):
     for parameter in ElementTree.fromstring(document).iter("parameter"):
-        short, long = parameter.findtext("shortdesc"), parameter.findtext("longdesc")
+        short = parameter.findtext("shortdesc")
+        long = parameter.findtext("longdesc")
         assert short, parameter.get("name")
         assert len(short) <= 80, parameter.get("name")
         assert not short.endswith("."), parameter.get("name")

@@ -20,7 +20,8 @@ from kvmha.host import Host
 
 pytestmark = pytest.mark.system
 
-GROUP, MIB = f"kvmhatest{os.getpid()}", 1 << 20
+GROUP = f"kvmhatest{os.getpid()}"
+MIB = 1 << 20
 
 OWN = "# mine\nglobal { activation = 0 }\ndevices { scan_lvs = 0 }\n"
 
@@ -33,7 +34,8 @@ class Node:
     """This machine, with one loop device and a configuration of LVM in which it sees no other."""
 
     def __init__(self, folder, device):
-        self.folder, self.device = folder, device
+        self.folder = folder
+        self.device = device
         self.pool = Pool(name="fast", drbd=f"{GROUP}/pool", device=device)
         self.access = SimpleNamespace(host_of=lambda _node: Host())
         (folder / "lvm.conf").write_text(f'devices {{ filter = [ "a|^{device}$|", "r|.*|" ] }}\n')

@@ -100,7 +100,8 @@ def test_the_table_keeps_others_out_and_lets_nodes_in(wanted, rendered):
     need_root()
     (table,) = files(rendered, "nftables/kvmha.nft")
     script = Path(__file__).with_name("knock.py")
-    node, port = wanted.nodes[1].addresses[0], "2224"
+    node = wanted.nodes[1].addresses[0]
+    port = "2224"
     own = wanted.nodes[0].addresses[0]
     said = told("unshare", "--net", "python3", str(script), str(table), own, port, node, "10.77.0.250").out
     assert said.splitlines() == [

@@ -217,7 +217,8 @@ def pip_installation(checkout, tmp_path_factory) -> Path:
 
 
 def test_a_wheel_does_the_main_job_from_another_folder(pip_installation, tmp_path):
-    command, templates = pip_installation / "bin/kvmha", pip_installation / "share/kvmha/cluster-templates"
+    command = pip_installation / "bin/kvmha"
+    templates = pip_installation / "share/kvmha/cluster-templates"
     assert "0 errors" in run(command, "cluster", "check", templates / "two-node/cluster.yaml", cwd=tmp_path)
     run(command, "cluster", "render", templates / "two-node/cluster.yaml", "--out", "out", cwd=tmp_path)
     assert "VirtualDomain" in (tmp_path / "out/cib.xml").read_text()

@@ -19,7 +19,8 @@ from tests import private_libvirt
 from tests.conftest import CHECKOUT
 from tests.unit.fixed_cib import CLUSTER
 
-PROGRAMS, UUID = "/usr/libexec/cockpit-kvmha", "5a1c0000-0000-4000-8000-000000000001"
+PROGRAMS = "/usr/libexec/cockpit-kvmha"
+UUID = "5a1c0000-0000-4000-8000-000000000001"
 
 # Users and the package's files stay in the test's folder.
 PREPARE = f"""\
@@ -198,7 +199,8 @@ def test_a_job_gets_its_whole_input_or_is_interrupted(tmp_path, size, sent):
     for name, script in SYSTEMD.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)
-    data, job = os.urandom(sent), (sys.executable, "-c", DIGEST)
+    data = os.urandom(sent)
+    job = (sys.executable, "-c", DIGEST)
     done = subprocess.run(
         [f"{PROGRAMS}/start-job", "a.service", str(size), *job], input=data, stdout=subprocess.PIPE, cwd=tmp_path,
         env={"PATH": f"{tmp_path}:/usr/bin"}, timeout=60, check=False,

@@ -65,10 +65,8 @@ def sticks(score):
     return f'<nvpair id="m-s" name="resource-stickiness" value="{score}"/>'
 
 
-STAYS, ARRIVES = (
-    SchedulerPlacement(asked=("n1",), later=("n1",)),
-    SchedulerPlacement(asked=("n2",), how="migrate", later=("n2",)),
-)
+STAYS = SchedulerPlacement(asked=("n1",), later=("n1",))
+ARRIVES = SchedulerPlacement(asked=("n2",), how="migrate", later=("n2",))
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,8 @@ def test_a_guest_with_the_clusters_processor_migrates_both_ways(hosts, tmp_path)
     rich, poor = hosts
     nodes = [host.libvirt.processor() for host in hosts]
     baseline = rich.libvirt.baseline("kvm", [node.host_model for node in nodes])
-    cpu, counter = cluster_processor.choose_cpu(nodes, baseline), kvm.Counter(tmp_path)
+    cpu = cluster_processor.choose_cpu(nodes, baseline)
+    counter = kvm.Counter(tmp_path)
     common = set(nodes[0].features) & set(nodes[1].features) - {"invtsc"}
     for chosen in (cpu, cluster_processor.choose_cpu(nodes)):
         assert list_features(chosen, rich.libvirt.list_model_features(chosen.model)) == common

@@ -145,7 +145,8 @@ def test_a_first_monitor_with_another_result_than_0_is_no_longer_under_way():
     assert [each.name for each in parse(restarted).resources if each.pending] == ["drbd-web1"]
 
 
-BASE, OVERLAY = "/srv/guests/files.qcow2", "/srv/guests/files.backup1"
+BASE = "/srv/guests/files.qcow2"
+OVERLAY = "/srv/guests/files.backup1"
 
 
 @pytest.mark.parametrize(("name", "merges_into"), [("on-snapshot", ""), ("on-snapshot-being-merged", BASE)])

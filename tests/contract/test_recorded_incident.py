@@ -22,8 +22,10 @@ from tests.fakes import FakeHost
 
 RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/incident"
 
-FAULT_AT, FENCED_AT, RUNS_AT = 1797878974.3, 1797879010.5, 1797879028.8
-"""When n2 lost its power, was fenced, and web2 ran on n3."""
+# When n2 lost its power, was fenced, and web2 ran on n3.
+FAULT_AT = 1797878974.3
+FENCED_AT = 1797879010.5
+RUNS_AT = 1797879028.8
 
 SAVED = f"{writer.SAVED_INPUTS}/pe-warn-0.bz2"
 

@@ -64,7 +64,9 @@ def watched(monkeypatch):
     """Return a function that watches: what happens at each pause, the last of which ends it; and all that was shown."""
 
     def watch(name: str, *pauses) -> tuple[int, list[str]]:
-        host, shown, left = machine(name), [], list(pauses)
+        host = machine(name)
+        shown = []
+        left = list(pauses)
 
         def update(_live, renderable, refresh=False):
             console = Console(width=80, file=io.StringIO())
@@ -332,7 +334,8 @@ backup: {repository: /srv/backup, every: 12h}
 def test_the_ages_of_the_backups_are_those_that_the_cluster_keeps(capsys):
     """Settings and records are in the CIB, so every node tells them, whether the repository answers or not."""
     host = machine("well")
-    root, now = cib.parse_tree(host.read("/cib.xml")), host.wall_clock()
+    root = cib.parse_tree(host.read("/cib.xml"))
+    now = host.wall_clock()
     stored_description.write(root, DESCRIPTION)
     records = {f"{BACKUP}web{number}": format_record(BackupRecord(at=now - 3610 * number)) for number in (1, 2)}
     own_properties.write(root, BLOCK, records)

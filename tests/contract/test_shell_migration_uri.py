@@ -92,7 +92,8 @@ def test_after_an_adoption_the_memory_goes_where_it_went(functions):
         params = {name: value for name, value in zip(VALUES, values) if value}
         if params.get("migration_user") and "migration_transport" not in params:
             continue  # Ours refuses a user without ssh.
-        shell, ours = of_shell(functions, TARGET, params), of_ours(TARGET, params)
+        shell = of_shell(functions, TARGET, params)
+        ours = of_ours(TARGET, params)
         if [plain(uri) for uri in shell] != [plain(uri) for uri in ours]:
             differ.append((params, shell, ours))
     assert differ == []

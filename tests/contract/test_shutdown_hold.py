@@ -38,7 +38,8 @@ def test_the_guest_stops_and_then_its_role_while_both_replicas_stay_up(tmp_path,
 
 def test_a_promotable_clone_is_only_demoted(tmp_path):
     scores = {name: {"master-drbd-r1": score} for name, score in (("n1", 10000), ("n2", 9000))}
-    resources, constraints = PROMOTABLE.format(promoted=1, replicas=2), PROMOTED.format(symmetrical="true")
+    resources = PROMOTABLE.format(promoted=1, replicas=2)
+    constraints = PROMOTED.format(symmetrical="true")
     cluster = Cluster(tmp_path, resources, constraints, nodes=2, scores=scores)
     step(cluster, lambda _root: None)
     assert step(cluster, hold({"web1": "", "drbd-r1-clone": "Promoted"})) == ["web1 stop n1", "drbd-r1 demote n1"]

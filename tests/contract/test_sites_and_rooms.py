@@ -44,7 +44,8 @@ def start(host, tmp_path):
     """Return a function that saves the running cluster of a description, after a change of its CIB."""
 
     def save(text, change=lambda _root: None):
-        made, path = render.render(cluster_yaml.parse(text, "cluster.yaml")), tmp_path / "cib.xml"
+        made = render.render(cluster_yaml.parse(text, "cluster.yaml"))
+        path = tmp_path / "cib.xml"
         states = "".join(STATE.format(number) for number in range(1, text.count("addresses") + 1))
         xml = re.sub(r"<status\s*/>", "", made["cib.xml"]).replace("</cib>", f"<status>{states}</status></cib>")
         root = cib.parse_tree(xml.replace("<cib ", '<cib have-quorum="1" dc-uuid="1" crm_feature_set="3.16.1" ', 1))
@@ -88,7 +89,8 @@ def point(status, name):
     ids=["watchdog", "disk", "controllers", "device in a room", "majority", "lms", "too small"],
 )
 def test_status_and_metrics_agree_with_the_scheduler_on_each_room(host, start, capsys, text, survived, level, said):
-    files, samples = start(text), Samples()
+    files = start(text)
+    samples = Samples()
     snapshot, status = gather_status(host, files)
     found = point(status, "server rooms")
     assert (found.level, bool(found.remedy), point(status, "room").level) == (level, level != "well", "well")
@@ -181,7 +183,8 @@ def test_a_cluster_that_stands_by_has_its_replicas_in_status_page_and_metrics(ho
     files = start(
         STANDBY, lambda root: site_records.write(root, SiteState(replicas={"shop": replica}, pull=Pull(at=now)))
     )
-    status, samples = gather_status(host, files)[1], Samples()
+    status = gather_status(host, files)[1]
+    samples = Samples()
     assert point(status, "site").level == "bad"
     site_collector.add_site(status.site, samples, now=status.site.at + 100)
     assert samples.values["kvmha_site_replica_age_seconds"]["shop",] == status.site.replicas[0].age_s + 100

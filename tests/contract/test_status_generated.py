@@ -27,7 +27,8 @@ from kvmha.tools.pacemaker.cib import editor, simulated_events
 from tests import pacemaker
 
 RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"
-NODES, GUESTS = ("n1", "n2", "n3"), ("web1", "web2", "web3")
+NODES = ("n1", "n2", "n3")
+GUESTS = ("web1", "web2", "web3")
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that of a lab's image, which needs root")
 
@@ -51,14 +52,16 @@ class Cluster:
     """The recorded cluster with sizes and with its fencing proven, so that it is well; and what people do to it."""
 
     def __init__(self, host, folder):
-        self.host, self.folder = host, folder
+        self.host = host
+        self.folder = folder
         self.root = cib.parse_tree((RECORDED / "well.cib.xml").read_text())
         for node in NODES:
             editor.set_value(self.root, self.node(node), "utilization", "hv_memory", "8192", block=f"u-{node}")
         for guest in GUESTS:
             editor.set_value(self.root, editor.find_element(self.root, guest), "utilization", "hv_memory", "256")
         source = cluster_source.load(self.save(), host, str(folder))
-        paths, now = source.read(source.text, "").fence_paths, host.wall_clock()
+        paths = source.read(source.text, "").fence_paths
+        now = host.wall_clock()
         for node in NODES:
             trials = [fencing_proof.power_cycle_trial(path, at=now) for path in paths if path.node == node]
             self.attribute(node, fencing_proof.ATTRIBUTE, fencing_proof.format_trials(trials))
@@ -136,7 +139,8 @@ class Cluster:
         for _ in range(4):
             argv = (*crm_simulate.ARGV, "--save-output", str(after), *options)
             result = etree.fromstring(self.host.run(*argv, given=text, timeout=120, ok=(0, 1)).out.encode())
-            text, options = after.read_text(), ()
+            text = after.read_text()
+            options = ()
             if result.find("transition/*") is None:
                 break
         found = {each.get("id"): each.find("node") for each in result.iterfind("revised_cluster_status//resource")}

@@ -40,7 +40,8 @@ def ask(tmp_path, capsys):
             for tag, pairs in values.items():
                 for key, value in pairs.items():
                     editor.set_value(root, editor.find_element(root, name), tag, key, value)
-        before, after = tmp_path / "before.xml", tmp_path / "after.xml"
+        before = tmp_path / "before.xml"
+        after = tmp_path / "after.xml"
         before.write_text(cib.format_tree(root))
         for _ in range(3):
             HOST.run("crm_simulate", "-x", str(before), "-S", "-O", str(after), timeout=60)

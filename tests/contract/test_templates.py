@@ -173,7 +173,8 @@ def test_a_guest_that_is_moved_goes_live(running, wanted):
     for guest in (guest for guest in wanted.guests if guest.migrate):
         home = re.search(rf"\* {guest.name}\t.*Started (\S+)", told("crm_simulate", "-x", str(running)))[1]
         target = next(name for name in guest.nodes or [node.name for node in wanted.nodes] if name != home)
-        moved, after = running.with_name("moved.xml"), running.with_name("after-move.xml")
+        moved = running.with_name("moved.xml")
+        after = running.with_name("after-move.xml")
         moved.write_text(running.read_text())
         told("crm_resource", "-r", guest.name, "--move", "-N", target, env={"CIB_file": str(moved)})
         lines = transition("-x", str(moved), "-S", "--save-output", str(after))
@@ -334,7 +335,8 @@ def of_rules(rules) -> list[object]:
 @pytest.mark.parametrize("tool", ["by_pcs", "by_crmsh"])
 def test_every_tool_arrives_at_the_same_configuration(request, wanted, tool):
     made = request.getfixturevalue(tool).read_text()
-    theirs, ours = meaning(made), meaning(render.render_cib(wanted))
+    theirs = meaning(made)
+    ours = meaning(render.render_cib(wanted))
     for part, value in ours.items():
         assert theirs[part] == value, part
 
@@ -395,7 +397,9 @@ def test_pcs_writes_the_same_corosync_conf(wanted, warm_pcs, tmp_path):
 
 def settings(text: str) -> set[tuple[str, str]]:
     """Return the settings of a corosync.conf with the sections that they stand in; nodes by their number."""
-    found, sections, node = set(), [], 0
+    found = set()
+    sections = []
+    node = 0
     for line in map(str.strip, text.splitlines()):
         if line.endswith("{"):
             name = line[:-1].strip()

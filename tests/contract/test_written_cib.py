@@ -18,7 +18,8 @@ from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay, history_marks, kept_stopped, move_constraint, stay_constraint
 
-GUEST, FENCE = "web1", "fence-n1"
+GUEST = "web1"
+FENCE = "fence-n1"
 SETTINGS = move_constraint.MigrationSettings(allow_migrate="false", on_fail="block")
 LATER = 4_000_000_000
 

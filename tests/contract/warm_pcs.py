@@ -15,9 +15,9 @@ import socket
 import sys
 import time
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 # The process below is started as a script, by Python as it is installed: nothing of kvmha is there.
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
@@ -39,7 +39,8 @@ START_LIMIT = 60.0
 @contextlib.contextmanager
 def warm(host: Host, folder: Path):
     """Have a warm pcs for as long as the context lasts; give the text of a program that stands for it."""
-    path, log = f"{folder}/socket", f"{folder}/log"
+    path = f"{folder}/socket"
+    log = f"{folder}/log"
     pid = host.start("/usr/bin/python3", __file__, path, log=log, env={"HOME": str(folder)})
     until = host.now() + START_LIMIT
     try:

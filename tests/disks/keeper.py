@@ -19,8 +19,9 @@ from tests.backup_workplace import Workplace
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import DESCRIPTION, Pacemaker
 
-MIB, RECORD = 1 << 20, 1 << 16
-"""A record is a cluster of qcow2, so each one changes an image's tables."""
+# A record is a cluster of qcow2, so each one changes an image's tables.
+MIB = 1 << 20
+RECORD = 1 << 16
 
 POOLS = f"pools:\n  - {{name: one, folder: {FOLDER}/one}}\n  - {{name: two, folder: {FOLDER}/two}}\n"
 
@@ -40,7 +41,9 @@ def disk_xml(name="own.qcow2", target="vda", bus="virtio", inner="", driver="cac
 
 class DiskKeeper:
     def __init__(self, node, monkeypatch):
-        self.node, self.sh, self.monkeypatch = node, node.sh, monkeypatch
+        self.node = node
+        self.sh = node.sh
+        self.monkeypatch = monkeypatch
         self.records = {}
         self.sh("find . -mindepth 1 -delete; mkdir one two; qemu-img create -q -f qcow2 own.qcow2 64M")
         Workplace(node.folder)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from tests.disks.keeper import MIB, disk_xml
 
-MOVE, RESTORE = "disk move vm7 vda one", "backup restore vm7 --confirm vm7"
+MOVE = "disk move vm7 vda one"
+RESTORE = "backup restore vm7 --confirm vm7"
 
 
 def fill(vm7, byte):

@@ -48,7 +48,8 @@ def try_guards(checkout: Path, guards: list[Guard], *, jobs: int) -> bool:
             finally:
                 idle.put(copy)
 
-        noticed, width = 0, max(len(guard.name) for guard in guards)
+        noticed = 0
+        width = max(len(guard.name) for guard in guards)
         with ThreadPoolExecutor(jobs) as threads:
             for guard, (is_noticed, detail) in zip(guards, threads.map(try_in_idle_copy, guards)):
                 print(f"{'noticed' if is_noticed else 'NOT NOTICED':11}  {guard.name:{width}}  {detail}", flush=True)

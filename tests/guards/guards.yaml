@@ -1836,8 +1836,10 @@ standby-votes:
 hold-comes-first:
   harm: the guests of a node that dies at the beginning of a shutdown start on another, to be stopped there
   file: features/power/node_shutdown.py
-  text: 'self._hold_guests, self._wait_for_other_work,'
-  instead: 'self._wait_for_other_work,'
+  text: |-
+    self._decide_again,
+                self._hold_guests,
+  instead: 'self._decide_again,'
   tests:
     - sim/test_dead_owners.py::test_the_hold_does_not_wait_for_other_work_so_the_guests_of_a_node_that_dies_start_nowhere
 
@@ -2363,8 +2365,10 @@ exclusion-outlasts-guest:
 replica-stops-after-guest:
   harm: a standby stops a replica below a guest whose migration has failed, and the node is fenced
   file: cluster/description/configuration/resources.py
-  text: 'then=clone, then_action="stop",'
-  instead: 'then=clone, then_action="stop", kind="Optional",'
+  text: 'then_action="stop",'
+  instead: |-
+    then_action="stop",
+            kind="Optional",
   tests:
     - contract/test_held_disks.py::test_a_guest_whose_migration_has_failed_runs_on_and_keeps_its_replicas
 

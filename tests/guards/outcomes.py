@@ -10,7 +10,9 @@ import pytest
 VARIABLE = "KVMHA_GUARD_OUTCOMES"
 """Names the file."""
 
-PASSED, FAILED, BROKEN = "passed", "failed", "broken"
+PASSED = "passed"
+FAILED = "failed"
+BROKEN = "broken"
 
 DEFECTS = ("SyntaxError", "ImportError", "ModuleNotFoundError", "NameError", "UnboundLocalError", "NotPlayed")
 """A test that ends with one of these has met a broken program or a gap in the simulation, and has judged nothing."""

@@ -41,8 +41,9 @@ END
 """
 
 SECTOR = 512
-PARTITION_MIB, DISK_MIB = 1, 2048
-"""Where the only partition begins, and where the disk ends."""
+# Where the only partition begins, and where the disk ends.
+PARTITION_MIB = 1
+DISK_MIB = 2048
 
 
 def ensure_cloud_image(host: Host, suite: str = "bookworm") -> str:
@@ -63,7 +64,8 @@ def ensure_image(host: Host, suite: str, packages: tuple[str, ...], customize: s
 def _build(host: Host, suite: str, path: str, packages: tuple[str, ...], customize: str) -> None:
     folder = f"{cache_folder()}/building-cloud-{suite}"
     shutil.rmtree(folder, ignore_errors=True)
-    root, disk = f"{folder}/root", f"{folder}/disk.raw"
+    root = f"{folder}/root"
+    disk = f"{folder}/disk.raw"
     try:
         host.write(f"{folder}/customize", customize, mode=0o755)
         host.run(

@@ -62,7 +62,9 @@ class Page:
 
     def __init__(self, lab, driver, address, artefacts):
         self.lab = lab
-        self.driver, self.address, self.artefacts = driver, address, artefacts
+        self.driver = driver
+        self.address = address
+        self.artefacts = artefacts
 
     def wait(self, what, condition, limit=LIMIT_S):
         """Return what a condition returns once that is true."""
@@ -189,7 +191,8 @@ def opened_browser(lab, address, folder, artefacts):
     program.write_text(f'#!/bin/sh\nexec nsenter --net=/run/netns/{lab.plan.netns} {browser.PROGRAM} "$@"\n')
     program.chmod(0o755)
     options = webdriver.ChromeOptions()
-    options.binary_location, options.accept_insecure_certs = str(program), True
+    options.binary_location = str(program)
+    options.accept_insecure_certs = True
     options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
     more = ("--remote-debugging-pipe", "--disable-dev-shm-usage", "--no-proxy-server", "--window-size=1280,900")
     for word in (*browser.FLAGS, *more, f"--user-data-dir={folder / 'profile'}"):

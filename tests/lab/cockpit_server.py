@@ -8,7 +8,11 @@ from pathlib import Path
 
 import kvmha
 
-ADMIN, READER, STRANGER, WATCHER, PASSWORD = "ann", "rita", "sam", "wanda", "kvmha-lab"
+ADMIN = "ann"
+READER = "rita"
+STRANGER = "sam"
+WATCHER = "wanda"
+PASSWORD = "kvmha-lab"
 
 GROUPS = {ADMIN: "sudo,haclient", READER: "haclient", STRANGER: "users", WATCHER: "kvmha-watchers"}
 

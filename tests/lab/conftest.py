@@ -83,8 +83,10 @@ def pytest_runtest_teardown():
     return result
 
 
-LAB, FIRST_STATE, IS_SLOW = pytest.StashKey(), pytest.StashKey(), pytest.StashKey()
-"""The lab whose logs a failure leaves, the state of the session's lab before any test, and the mark of this test."""
+# The lab whose logs a failure leaves, the state of the session's lab before any test, and the mark of this test.
+LAB = pytest.StashKey()
+FIRST_STATE = pytest.StashKey()
+IS_SLOW = pytest.StashKey()
 
 ASK = """\
 import socket, sys
@@ -309,7 +311,8 @@ def session_lab(request):
     """The lab of this session. KVMHA_TEST_LAB names one that is up already, and stays so."""
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    host, name = Host(), os.environ.get("KVMHA_TEST_LAB")
+    host = Host()
+    name = os.environ.get("KVMHA_TEST_LAB")
     plan = make_plan(f"test-{os.getpid()}", suite=os.environ.get("KVMHA_TEST_SUITE", "bookworm"))
     lab = StoryLab.find(host, name) if name else StoryLab(host, plan.replace(token_ms=LONG_TOKEN_MS))
     request.session.stash[LAB] = lab

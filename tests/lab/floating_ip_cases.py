@@ -11,11 +11,14 @@ import json
 import sys
 import time
 
-V4, V6 = "10.77.0.100", "2001:db8::100"
+V4 = "10.77.0.100"
+V6 = "2001:db8::100"
 
 
 def lan():
-    switch, one, two = Switch(), Machine(), Machine()
+    switch = Switch()
+    one = Machine()
+    two = Machine()
     switch.plug(one, 1)
     switch.plug(two, 2)
     for machine in (one, two):

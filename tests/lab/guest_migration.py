@@ -7,7 +7,9 @@ import pytest
 from kvmha.lab import guest as lab_guest
 from kvmha.lab.process_watch import ProcessWatch
 
-GUEST, NODE, TARGET = "web3", "n3", "n2"
+GUEST = "web3"
+NODE = "n3"
+TARGET = "n2"
 CONFIG = f"/etc/kvmha/guests/{GUEST}.xml"
 MOVE = (("migrate_source", NODE), ("migrate_target", TARGET))
 

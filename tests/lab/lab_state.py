@@ -79,7 +79,8 @@ def parse_settings(configuration):
         if element.get("id", "").startswith(history_marks.PREFIX):
             return
         if element.tag == "nvpair":
-            name, value = element.get("name"), element.get("value")
+            name = element.get("name")
+            value = element.get("value")
             if not RECORDS.fullmatch(name) and (name, value) not in DEFAULTS:
                 settings[f"{path} {name}"] = value
             return

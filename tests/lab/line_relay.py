@@ -22,9 +22,13 @@ import time
 DEVICE = "line"
 
 # linux/if_tun.h and linux/sched.h. With the offloads a packet of TCP has up to 64 KiB, which saves most of the work.
-TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
-IFF_TUN, IFF_NO_PI, IFF_VNET_HDR = 0x1, 0x1000, 0x4000
-TUN_F_CSUM, TUN_F_TSO4 = 0x1, 0x2
+TUNSETIFF = 0x400454CA
+TUNSETOFFLOAD = 0x400454D0
+IFF_TUN = 0x1
+IFF_NO_PI = 0x1000
+IFF_VNET_HDR = 0x4000
+TUN_F_CSUM = 0x1
+TUN_F_TSO4 = 0x2
 CLONE_NEWNET = 0x40000000
 IP_HEADER = 10
 SITE_OF_DESTINATION = IP_HEADER + 18

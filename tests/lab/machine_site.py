@@ -18,8 +18,14 @@ from tests.lab.shared_folder import share
 from tests.lab.site_line import site_line
 from tests.lab.story_lab import StoryLab
 
-GUEST, STANDBY, SECTOR = "rec1", "lyon", 512
-SHARED, COPY, REPLICAS, HOOK, HOOK_LOG = "/srv/home", "/srv/copy", "/srv/replicas", "/etc/kvmha/hook", "/run/hook.log"
+GUEST = "rec1"
+STANDBY = "lyon"
+SECTOR = 512
+SHARED = "/srv/home"
+COPY = "/srv/copy"
+REPLICAS = "/srv/replicas"
+HOOK = "/etc/kvmha/hook"
+HOOK_LOG = "/run/hook.log"
 
 RECORDER = bytes.fromhex(
     "31c08ed88ed0bc007cfbba0206b80001ef66ff06657cb442e83a0066833e00800075ee66a1657c66a300800f3166a30480b80043e81e"
@@ -69,8 +75,11 @@ class Sites:
     """What a test does with both."""
 
     def __init__(self, cluster, line, folder):
-        self.cluster, self.line, self.folder = cluster, line, folder
-        self.standby, self.node = line.labs["b"], line.labs["b"].plan.nodes[-1].name
+        self.cluster = cluster
+        self.line = line
+        self.folder = folder
+        self.standby = line.labs["b"]
+        self.node = line.labs["b"].plan.nodes[-1].name
 
     def run_at_standby(self, *argv, **how):
         return self.standby.run(self.node, *argv, **{"timeout": 400, **how})
@@ -126,7 +135,8 @@ def parse_records(image):
 @contextlib.contextmanager
 def two_sites(cluster, line, folder):
     """Give both sites with their settings; the guest runs at home, and the standby has its replica."""
-    sites, name = Sites(cluster, line, folder), cluster.plan.name
+    sites = Sites(cluster, line, folder)
+    name = cluster.plan.name
     runs = [*(lambda *argv, node=node, **how: cluster.run(node, *argv, **how) for node in cluster.nodes)]
     with contextlib.ExitStack() as stack:
         stack.enter_context(cluster.lab.without_timer("kvmha-site-watch.timer"))

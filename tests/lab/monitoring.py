@@ -26,7 +26,9 @@ ExecStart={NODE_EXPORTER}
 WantedBy=multi-user.target
 """
 
-PROMETHEUS, ALERTMANAGER, WEBHOOK = "127.0.0.1:9090", "127.0.0.1:9093", "127.0.0.1:9099"
+PROMETHEUS = "127.0.0.1:9090"
+ALERTMANAGER = "127.0.0.1:9093"
+WEBHOOK = "127.0.0.1:9099"
 
 WEBHOOK_SERVER = """\
 import http.server, sys, time

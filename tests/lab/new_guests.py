@@ -11,7 +11,8 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.lab.shared_folder import gluster_folder, share
 
-FOLDER, DESCRIPTION = "/srv/new-pool", "/etc/kvmha/cluster.yaml"
+FOLDER = "/srv/new-pool"
+DESCRIPTION = "/etc/kvmha/cluster.yaml"
 
 QUICK = "options.force_stop=true"
 """These guests do not hear their power button."""

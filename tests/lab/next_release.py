@@ -10,7 +10,8 @@ from kvmha.lab import image
 from kvmha.lab.plan import cache_folder
 from tests.lab import package_archive
 
-OLD, NEW = "bookworm", "trixie"
+OLD = "bookworm"
+NEW = "trixie"
 
 # From where the new image has its packages. A node's apt leaves out the recommended ones, which are not offered.
 FETCH = f"""\

@@ -9,10 +9,14 @@ import subprocess
 import sys
 import time
 
-OPEN_TREE, MOVE_MOUNT = 428, 429
-"""System calls that glibc of Debian 12 has no functions for (asm-generic/unistd.h)."""
+# System calls that glibc of Debian 12 has no functions for (asm-generic/unistd.h).
+OPEN_TREE = 428
+MOVE_MOUNT = 429
 
-HERE, CLONE, EMPTY_PATH, CLONE_NEWNS = -100, 1, 4, 0x20000
+HERE = -100
+CLONE = 1
+EMPTY_PATH = 4
+CLONE_NEWNS = 0x20000
 
 
 SERVER = """\

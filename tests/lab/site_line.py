@@ -110,7 +110,8 @@ class Line:
 
     @contextlib.contextmanager
     def _login(self, at: str, user: str, command: str):
-        server, client = self.labs[at], self.labs["b" if at == "a" else "a"]
+        server = self.labs[at]
+        client = self.labs["b" if at == "a" else "a"]
         options = f'restrict,command="{command}" ' if command else ""
         keys = {client.run(node.name, "sh", "-c", SHOW_KEY, timeout=LIMIT).out.strip() for node in client.plan.nodes}
         admitted = "".join(f"{options}{key} site-line\n" for key in sorted(keys))

@@ -7,7 +7,9 @@ import pytest
 from tests.bench import calls
 from tests.bench.calls import OURS, Call
 
-GUEST, NODE, TARGET = "web3", "n3", "n2"
+GUEST = "web3"
+NODE = "n3"
+TARGET = "n2"
 CONFIG = f"/etc/kvmha/guests/{GUEST}.xml"
 
 

@@ -120,7 +120,8 @@ def load(cluster, text):
 
 @pytest.mark.slow(rare="all guests and an address at once, with clients that measure each gap")
 def test_guests_and_their_clients_notice_nothing_forth_and_back(shell):
-    processes, places = shell.processes(), shell.settled()
+    processes = shell.processes()
+    places = shell.settled()
     assert {agent.split(":")[1] for agent in shell.agents().values()} == {"heartbeat"}
     boots = {guest: shell.wait(f"{guest} answers", lambda g=guest: shell.boot_id(g)) for guest in shell.guests}
     with FailoverObserver(shell.host, shell.lab) as seen:
@@ -152,13 +153,15 @@ def test_the_description_of_an_adopted_cluster_restarts_nothing(shell):
     assert "kvmha cluster describe cluster.yaml" in shell.adopt("n1", "--all").out
     try:
         written = shell.run("n1", "kvmha", "cluster", "describe", path, timeout=120)
-        text, mode = shell.run("n1", "cat", path).out, shell.run("n1", "stat", "--format=%a", path).out
+        text = shell.run("n1", "cat", path).out
+        mode = shell.run("n1", "stat", "--format=%a", path).out
         tried = shell.run("n1", "kvmha", "cluster", "apply", path, "--dry-run", "--json", ok=(0, 1), timeout=120)
     finally:
         shell.run("n1", "rm", "-f", path)
         shell.adopt("n1", "--all", "--back")
     assert ("applying it restarts nothing" in written.out, mode) == (True, "600\n")
-    described, plan = cluster_yaml.parse(text, path, needs_secrets=True), json.loads(tried.out)
+    described = cluster_yaml.parse(text, path, needs_secrets=True)
+    plan = json.loads(tried.out)
     assert [guest.name for guest in described.guests] == list(shell.guests)
     assert [(address.name, address.follows) for address in described.floating_ips] == [("vip", "web1")]
     assert (plan["disturbed"], plan["refused"]) == ([], [])

@@ -70,10 +70,12 @@ def move(cluster):
 
 
 def test_a_healthy_migration_has_no_finding(asked):
-    begun, before = asked.host.wall_clock() - 1, counts(asked)
+    begun = asked.host.wall_clock() - 1
+    before = counts(asked)
     move(asked)
     (line,) = asked.wait("the check has ended", lambda: lines(asked, "after-migration", begun), limit=20)
-    address, mac = asked.plan.guest(GUEST).address, asked.plan.guest(GUEST).mac
+    address = asked.plan.guest(GUEST).address
+    mac = asked.plan.guest(GUEST).mac
     # On a busy machine the guest may have to wait for a processor more than before; nothing else is a finding.
     is_slower = line["MESSAGE"].startswith(f"{GUEST}: since its migration to {TARGET}: it performs worse")
     answers = f"{GUEST}: reachable on {TARGET}: its service answers, {address} is at {mac}"
@@ -86,7 +88,8 @@ def test_a_healthy_migration_has_no_finding(asked):
 
 
 def test_a_switch_that_drops_the_frames_of_the_moved_guest_is_told_with_the_way_back(asked):
-    begun, before = asked.host.wall_clock() - 1, counts(asked)
+    begun = asked.host.wall_clock() - 1
+    before = counts(asked)
     in_switch = ("nsenter", f"--net=/run/netns/{asked.plan.netns}", "nft")
     mac = asked.plan.guest(GUEST).mac
     asked.host.run(*in_switch, "-f", "-", given=DROP.format(port=f"{TARGET}-link0", mac=mac), timeout=10)

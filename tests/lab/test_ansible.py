@@ -29,7 +29,8 @@ class Controller:
     """The machine with the playbooks: in the lab's network, with root's key for the nodes."""
 
     def __init__(self, lab, folder):
-        self.lab, self.folder = lab, folder
+        self.lab = lab
+        self.folder = folder
 
     def play(self, book, *options):
         """Run a playbook; return its output, and how many tasks changed something, by node."""
@@ -54,7 +55,8 @@ class Controller:
 def controller(request, tmp_path_factory):
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
-    host, folder = Host(), tmp_path_factory.mktemp("ansible")
+    host = Host()
+    folder = tmp_path_factory.mktemp("ansible")
     lab = StoryLab(host, make_plan(f"ansible-{os.getpid()}", nodes=2))
     before = request.session.stash.get(LAB, None)
     request.session.stash[LAB] = lab

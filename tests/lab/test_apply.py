@@ -181,7 +181,8 @@ def test_a_node_that_dies_in_the_middle_is_fenced_and_the_change_is_finished(clu
     other = next(node for node in cluster.nodes if node != home)
     if home == "n2":
         cluster.move("web1", "n1")
-        home, other = "n1", "n2"
+        home = "n1"
+        other = "n2"
     cluster.run("n1", "rm", "-f", "/run/held", "/run/let-go")
     cluster.describe("prefers: n1", "prefers: n1\n    options: {migration_speed: 88}")
     try:

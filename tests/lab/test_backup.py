@@ -16,7 +16,8 @@ from tests.lab.shared_folder import share
 from tests.lab.story_lab import note_time
 
 STORAGE = "/srv/shared"
-CONFIG, DISK = f"{STORAGE}/{GUEST}.xml", f"{STORAGE}/{GUEST}.qcow2"
+CONFIG = f"{STORAGE}/{GUEST}.xml"
+DISK = f"{STORAGE}/{GUEST}.qcow2"
 
 # As the verb does it, but for the settings and the records of the cluster.
 BACK_UP = f"""\
@@ -43,7 +44,9 @@ class Writer(threading.Thread):
 
     def __init__(self, cluster):
         super().__init__(daemon=True)
-        self.cluster, self.written, self.is_over = cluster, 0, threading.Event()
+        self.cluster = cluster
+        self.written = 0
+        self.is_over = threading.Event()
 
     def run(self):
         """Write until it is over; a record that got no answer is written again."""

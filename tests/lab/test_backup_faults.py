@@ -17,10 +17,14 @@ from tests.lab.conftest import Cluster
 from tests.lab.drbd.writer import SAY, in_network
 from tests.lab.shared_folder import share
 
-GUEST, HOMES, SERVER = "web3", ("n3", "n2"), "n1"
-"""The guest runs on one of two nodes, and the third has the repositories."""
+# The guest runs on one of two nodes, and the third has the repositories.
+GUEST = "web3"
+HOMES = ("n3", "n2")
+SERVER = "n1"
 
-FILE, STORAGE, FOLDER = f"/etc/kvmha/guests/{GUEST}.xml", "/srv/shared", "/srv/kvmha-test"
+FILE = f"/etc/kvmha/guests/{GUEST}.xml"
+STORAGE = "/srv/shared"
+FOLDER = "/srv/kvmha-test"
 FIRST, OFFSITE = (f"sftp:root@{SERVER}:{FOLDER}/{name}" for name in ("first", "offsite"))
 SECTORS = 64 * 2048
 
@@ -31,7 +35,8 @@ class BackedUpGuest:
     """The guest, whose disk is in a folder of this machine."""
 
     def __init__(self, cluster, folder):
-        self.cluster, self.folder = cluster, folder
+        self.cluster = cluster
+        self.folder = folder
 
     @property
     def node(self):
@@ -55,7 +60,8 @@ class BackedUpGuest:
         return seconds
 
     def sha256(self):
-        disk, raw = self.folder / "disk.qcow2", self.folder / "disk.raw"
+        disk = self.folder / "disk.qcow2"
+        raw = self.folder / "disk.raw"
         self.cluster.host.run("qemu-img", "convert", "--force-share", str(disk), str(raw), timeout=60)
         return hashlib.sha256(raw.read_bytes()).hexdigest()
 
@@ -68,9 +74,11 @@ class BackedUpGuest:
 
 @pytest.fixture(scope="module")
 def guest(lab, tmp_path_factory):
-    cluster, folder = Cluster(lab, Host()), tmp_path_factory.mktemp("shared")
+    cluster = Cluster(lab, Host())
+    folder = tmp_path_factory.mktemp("shared")
     cluster.restore()
-    before, resource = cluster.run(SERVER, "cat", FILE).out, ("crm_resource", "--resource", GUEST)
+    before = cluster.run(SERVER, "cat", FILE).out
+    resource = ("crm_resource", "--resource", GUEST)
     kvm = "<domain type='kvm'" in before
     xml = domain_xml(lab.plan.guest(GUEST), suite=lab.plan.suite, kvm=kvm, disk=f"{STORAGE}/disk.qcow2")
     cluster.host.run("qemu-img", "create", "-f", "qcow2", f"{folder}/disk.qcow2", str(SECTORS * 512), timeout=60)
@@ -97,7 +105,8 @@ def guest(lab, tmp_path_factory):
 
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.soak)])
 def test_after_any_writes_crashes_and_migrations_the_restored_disk_is_the_guests(guest, seed):
-    cluster, chance = guest.cluster, random.Random(seed)
+    cluster = guest.cluster
+    chance = random.Random(seed)
     steps = ["backup"] * 4 + ["migrate"] * 2 + ["crash"]
     chance.shuffle(steps)
     for step in [*steps, "backup"]:
@@ -120,10 +129,14 @@ def test_after_any_writes_crashes_and_migrations_the_restored_disk_is_the_guests
 
 @pytest.mark.parametrize("count", [2, pytest.param(10, marks=pytest.mark.soak)])
 def test_power_cuts_during_backups_spoil_no_backup_and_lose_no_guest(guest, build, count):
-    cluster, lab, chance, cuts = guest.cluster, guest.cluster.lab, random.Random(3), []
+    cluster = guest.cluster
+    lab = guest.cluster.lab
+    chance = random.Random(3)
+    cuts = []
     seconds = guest.back_up()
     while len(cuts) < count:
-        older, node = guest.sha256(), guest.node
+        older = guest.sha256()
+        node = guest.node
         guest.write(chance)
         victim, boot, after = (node, SERVER)[len(cuts) % 2], cluster.boot_id(GUEST), chance.uniform(0.15, 1) * seconds
         pid = cluster.host.start(*lab.enter_argv(node, "kvmha", "backup", "run", GUEST), log="/dev/null")

@@ -15,7 +15,9 @@ from tests.lab.cluster_backups import backups_of, restart_guest
 from tests.lab.conftest import Cluster
 from tests.lab.story_lab import note_time
 
-GUEST, NODE, OTHER = "web3", "n3", "n1"
+GUEST = "web3"
+NODE = "n3"
+OTHER = "n1"
 FILE = f"/etc/kvmha/guests/{GUEST}.xml"
 FOLDER = "/srv/kvmha-test"
 DISK = (

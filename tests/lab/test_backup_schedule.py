@@ -10,7 +10,9 @@ from kvmha.host import Host
 from tests.lab.cluster_backups import backups_of, restart_guest
 from tests.lab.conftest import Cluster
 
-GUEST, NODE, OTHER = "web3", "n3", "n1"
+GUEST = "web3"
+NODE = "n3"
+OTHER = "n1"
 FILE = f"/etc/kvmha/guests/{GUEST}.xml"
 FOLDER = "/srv/kvmha-test"
 DISK = (

@@ -61,7 +61,8 @@ class Sites:
     """The two clusters, and a thread that notes at which of them each guest has a process."""
 
     def __init__(self, clusters, line):
-        self.clusters, self.line = clusters, line
+        self.clusters = clusters
+        self.line = line
         self.wait = clusters["b"].wait
         self.places = {guest: [""] for guest in GUESTS}
 
@@ -142,7 +143,8 @@ def both(request, tmp_path_factory):
 @pytest.fixture
 def sites(both):
     """The guests run at the site a."""
-    sites, ended = Sites(*both), threading.Event()
+    sites = Sites(*both)
+    ended = threading.Event()
     watch = threading.Thread(target=sites.watch, args=(ended,))
     watch.start()
     try:
@@ -175,7 +177,8 @@ def test_a_ticket_is_moved_as_the_manual_says_and_nobody_is_fenced(sites):
 
 
 def test_guests_run_on_while_booth_moves_and_the_arbitrator_is_away(sites):
-    cluster, before = sites.clusters["a"], sites.processes("a")
+    cluster = sites.clusters["a"]
+    before = sites.processes("a")
     cluster.move("booth-ip", next(node for node in cluster.nodes if node != sites.booth_node("a")))
     sites.line.cut("c")
     cluster.host.sleep(TIMES["expire"] + 10)
@@ -183,7 +186,8 @@ def test_guests_run_on_while_booth_moves_and_the_arbitrator_is_away(sites):
 
 
 def test_a_site_without_booth_stops_its_guests_before_the_other_starts_them(sites):
-    cluster, role = sites.clusters["a"], ("crm_resource", "--resource", "booth", "--meta")
+    cluster = sites.clusters["a"]
+    role = ("crm_resource", "--resource", "booth", "--meta")
     leaders = sites.leaders()
     cluster.run("n1", *role, "--set-parameter", "target-role", "--parameter-value", "Stopped")
     try:

@@ -9,10 +9,12 @@ import pytest
 from kvmha.host import Host
 from tests.lab.conftest import Cluster
 
-GUEST, NODE = "web3", "n3"
+GUEST = "web3"
+NODE = "n3"
 FILE = f"/etc/kvmha/guests/{GUEST}.xml"
 FOLDER = "/srv/kvmha-test"
-DISK, SNAPSHOT = f"{FOLDER}/{GUEST}.qcow2", f"{FOLDER}/{GUEST}.backup1"
+DISK = f"{FOLDER}/{GUEST}.qcow2"
+SNAPSHOT = f"{FOLDER}/{GUEST}.backup1"
 ELEMENT = (
     "<disk type='file' device='disk'><driver name='qemu' type='qcow2'/>"
     f"<source file='{DISK}'/><target dev='vda' bus='virtio'/></disk>"

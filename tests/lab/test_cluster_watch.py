@@ -11,7 +11,8 @@ from kvmha.policy import disk_places
 from tests.lab import small_guests
 from tests.lab.new_guests import QUICK, kvmha, remove_guests
 
-NAME, FILE = "new1", "/root/new1.xml"
+NAME = "new1"
+FILE = "/root/new1.xml"
 DISK = "/var/lib/libvirt/images/new1.qcow2"
 
 
@@ -67,7 +68,8 @@ def test_a_migrated_guest_outlives_the_executor_of_its_new_node(cluster, mover):
     else:
         cluster.move("web3", "n2")
     cluster.wait("the migration is forgotten", lambda: "web3_migrate_to_0" not in read_history(cluster), limit=30)
-    pids, executor = cluster.qemu_pids("n2", "web3"), cluster.run("n2", "pidof", "pacemaker-execd").out.strip()
+    pids = cluster.qemu_pids("n2", "web3")
+    executor = cluster.run("n2", "pidof", "pacemaker-execd").out.strip()
     cluster.run("n2", "kill", "-KILL", executor)
     # n3 keeps the entry of an earlier way home.
     cluster.wait("n2 has a new history", lambda: "web3_migrate_from_0" not in read_history_of(cluster, "n2"))

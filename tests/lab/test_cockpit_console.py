@@ -115,7 +115,8 @@ def test_an_open_menu_outlasts_a_change_of_its_row(cluster, page):
 
 
 def test_the_input_of_a_job_leaves_no_trace(cluster, page):
-    text, count = "not to be seen\n", 2_000_000
+    text = "not to be seen\n"
+    count = 2_000_000
     unit = page.script(START_JOB, ["sh", "-c", "sha256sum; exec sleep 600"], text, count)["unit"]
     page.click("Show", ".jobs")
     page.find("[role=log]", hashlib.sha256(text.encode() * count).hexdigest())

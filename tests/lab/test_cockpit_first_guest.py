@@ -190,7 +190,8 @@ def try_as_watcher(cluster, page):
 
 
 def test_a_first_guest_is_installed_moved_and_backed_up_without_a_terminal(empty_cluster, page, tmp_path_factory):
-    cluster, tmp_path = empty_cluster, tmp_path_factory.mktemp("downloads")
+    cluster = empty_cluster
+    tmp_path = tmp_path_factory.mktemp("downloads")
     install(page, small_installer.make_iso(tmp_path_factory.mktemp("iso")))
     mac = change_devices_and_fields(page)
 

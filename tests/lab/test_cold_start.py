@@ -88,7 +88,8 @@ def ordered(cluster):
 @contextlib.contextmanager
 def with_disk(cluster):
     """Give web3 a disk on n3. On another node it would have none, and its records could not be read."""
-    path, image = f"{lab_guest.CONFIG_FOLDER}/web3.xml", "/var/lib/libvirt/images/records.img"
+    path = f"{lab_guest.CONFIG_FOLDER}/web3.xml"
+    image = "/var/lib/libvirt/images/records.img"
     before = cluster.run("n3", "cat", path).out
     disk = f"<disk type='file'><driver type='raw'/><source file='{image}'/><target dev='vda' bus='virtio'/></disk>"
 

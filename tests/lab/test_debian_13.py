@@ -90,7 +90,8 @@ def test_a_new_and_an_imported_guest_with_four_cores_are_drained_live(cluster, p
     configure(cluster, CONF.replace("cores: 1", "cores: 4"))
     kvmha(cluster, "n1", *FROM_PROXMOX, "prefers=n2")
     kvmha(cluster, "n1", "guest", "start", "new1")
-    names, places = ("new1", "new2"), cluster.settled()
+    names = ("new1", "new2")
+    places = cluster.settled()
     assert [places[name] for name in names] == [("n2",), ("n2",)]
     try:
         print(kvmha(cluster, "n2", "drain", "n2").out)

@@ -21,7 +21,9 @@ from tests.lab.test_getting_started import read_description, read_section, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(5400)]
 
-POOL, NAS, PASSWORD = "/srv/pool", "/mnt/nas", "example\n"
+POOL = "/srv/pool"
+NAS = "/mnt/nas"
+PASSWORD = "example\n"
 
 SECTIONS = f"pools: [{{name: nas, folder: {POOL}}}]\nbackup: {{repository: {NAS}/guests}}\n"
 
@@ -36,7 +38,8 @@ VARIABLE_AT = 0x40100
 @contextlib.contextmanager
 def hosts(request, folder, name, log):
     """Give two new hosts with the package and root's keys, an empty folder for a pool, and the repository's folder."""
-    checkout, lab = request.config.rootpath, StoryLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2))
+    checkout = request.config.rootpath
+    lab = StoryLab(Host(), make_plan(f"{name}-{os.getpid()}", nodes=2))
     with new_hosts.brought_up(request, lab, newest(checkout)), lab.without_timer("kvmha-backup.timer"):
         for own, path in ((folder / name, POOL), (folder / "nas", NAS)):
             own.mkdir(exist_ok=True)
@@ -54,7 +57,8 @@ def run_old_cluster(lab, checkout):
         lab.write_file(node, "/etc/kvmha/backup.key", PASSWORD, mode=0o600)
     run(lab, "n1", "kvmha cluster setup cluster.yaml")
     for name, fields in GUESTS.items():
-        path, is_uefi = f"{POOL}/{name}.img", name == "crm1"
+        path = f"{POOL}/{name}.img"
+        is_uefi = name == "crm1"
         lab.run("n1", "sh", "-c", small_guests.MAKE_IMAGE, "sh", path, timeout=120)
         run(lab, "n1", f"printf {name} | dd of={path} bs=1M seek=5 conv=notrunc")
         xml = small_guests.definition(name, path, CARD + small_guests.TPM * is_uefi, is_uefi=is_uefi)

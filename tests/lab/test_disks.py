@@ -14,7 +14,8 @@ from kvmha.lab.guest_service import RECORD, record
 from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool, read_disks, run_killed  # noqa: F401
 from tests.lab.small_guests import uuid_of
 
-ADDRESS, OWN = "10.77.0.98", f"{FOLDER}/own.img"
+ADDRESS = "10.77.0.98"
+OWN = f"{FOLDER}/own.img"
 
 TELL = """\
 import socket, sys
@@ -38,7 +39,8 @@ class Writer:
     """A client that has the guest write records to vda while a command runs."""
 
     def __init__(self, cluster):
-        self.cluster, self.written = cluster, 0
+        self.cluster = cluster
+        self.written = 0
         self.boot = cluster.wait("the guest answers", lambda: re.findall(r"boot=\S+", self.tell()), limit=200)
 
     def tell(self, *lines):

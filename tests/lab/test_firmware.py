@@ -12,7 +12,8 @@ from tests.lab.cluster_backups import backups_of
 from tests.lab.drbd import tpm
 from tests.lab.shared_folder import share
 
-GUEST, STORAGE = "web1", "/srv/firmware-test"
+GUEST = "web1"
+STORAGE = "/srv/firmware-test"
 CONFIG = f"{CONFIG_FOLDER}/{GUEST}.xml"
 
 
@@ -64,7 +65,8 @@ def kvmha(cluster, node, *words, ok=(0,)):
 @pytest.mark.slow(rare="a TPM that is restored from a backup, for a guest that has changed its node since")
 def test_the_tpm_follows_through_stop_start_backup_and_restore(cluster, define):
     define()
-    backed_up, later = os.urandom(tpm.SIZE), os.urandom(tpm.SIZE)
+    backed_up = os.urandom(tpm.SIZE)
+    later = os.urandom(tpm.SIZE)
     tpm.write_secret(cluster, backed_up)
     with backups_of(cluster, GUEST, "n1", repository=f"{STORAGE}/repository"):
         kvmha(cluster, "n1", "backup", "run", GUEST)

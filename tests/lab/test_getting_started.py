@@ -22,7 +22,8 @@ from tests.lab.story_lab import StoryLab
 
 DISK = "/dev/san1"
 
-CONF, PLACEHOLDER = "/etc/corosync/corosync.conf", "/root/corosync.conf.debian"
+CONF = "/etc/corosync/corosync.conf"
+PLACEHOLDER = "/root/corosync.conf.debian"
 
 # Takes all that setup and node have given a host, and starts the cluster of Debian's package again.
 INSTALL_AGAIN = f"""\
@@ -176,7 +177,8 @@ def test_getting_started_leads_to_a_guest_that_survives_a_power_cut(bare, checko
 @pytest.mark.slow
 @pytest.mark.usefixtures("started")
 def test_a_changed_description_reaches_the_hosts_and_restarts_nothing(bare, checkout, log):
-    guests, changed = list_guests(bare), "hosts: {panic: 20}\ntiming: {token: 2500}\n"
+    guests = list_guests(bare)
+    changed = "hosts: {panic: 20}\ntiming: {token: 2500}\n"
     bare.write_file("n1", "/root/changed.yaml", read_description(checkout) + changed)
     panic = "grep 'kernel.panic = ' /etc/sysctl.d/60-kvmha.conf"
     tried = run(bare, "n1", "kvmha cluster setup changed.yaml --dry-run")

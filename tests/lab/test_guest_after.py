@@ -12,9 +12,13 @@ from tests.lab import small_guests
 from tests.lab.story_lab import note_time
 from tests.lab.test_guest_commands import NEW, kvmha, new_definition, pids
 
-DB, APP, RENAMED = "base1", "app1", "base2"
-PROBE, ANSWERS = "/usr/local/bin/ask-base1", "/run/base1-answers"
-PAUSED, RESUMED = "paused (user)", "running (unpaused)"
+DB = "base1"
+APP = "app1"
+RENAMED = "base2"
+PROBE = "/usr/local/bin/ask-base1"
+ANSWERS = "/run/base1-answers"
+PAUSED = "paused (user)"
+RESUMED = "running (unpaused)"
 
 SOON_S = 15.0
 """From an answer to the resume, on a machine that runs other tests too."""
@@ -91,7 +95,8 @@ def test_a_guest_waits_for_an_answer_and_is_never_touched_for_the_other(cluster)
     cluster.wait("the watcher ends", lambda: not watchers(cluster, "n2"), limit=30)
     assert shown_state(cluster, APP) == "running"
 
-    before, other = pids(cluster, APP), pids(cluster, DB)
+    before = pids(cluster, APP)
+    other = pids(cluster, DB)
     cluster.run("n2", "virsh", "destroy", DB)
     cluster.wait("base1 is back", lambda: pids(cluster, DB) not in ({}, other))
     cluster.settled()

@@ -16,7 +16,8 @@ CLONE = ("guest", "clone", "new1", "new2", QUICK)
 BESIDE = ("--keep-identity", "network=br0")
 """With these a clone is started on its origin's network."""
 
-ORIGIN, DATA = f"{FOLDER}/origin.qcow2", f"{FOLDER}/data.img"
+ORIGIN = f"{FOLDER}/origin.qcow2"
+DATA = f"{FOLDER}/data.img"
 
 DEVICES = f"""\
 <disk type='file' device='disk'><driver name='qemu' type='raw' cache='none'/><source file='{DATA}'/>

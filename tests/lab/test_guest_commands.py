@@ -79,7 +79,8 @@ def test_a_domain_of_libvirt_is_taken_over_while_it_runs(cluster):
 @pytest.mark.slow(rare="a definition that moves from a file into the cluster and back")
 def test_a_guest_of_before_moves_into_the_cluster_and_back(cluster):
     name = cluster.guests[0]
-    before, path = pids(cluster, name), f"/etc/kvmha/guests/{name}.xml"
+    before = pids(cluster, name)
+    path = f"/etc/kvmha/guests/{name}.xml"
     assert "the same process" in kvmha(cluster, *before, "add", name).out
     kvmha(cluster, *before, "add", name, "--config", path)
     assert pids(cluster, name) == before

@@ -188,7 +188,8 @@ def test_a_guest_is_made_in_a_pool_and_grows_while_it_runs(cluster, pool):  # no
     assert "would be made: disk vda, 2048.0 GiB in nas" in kvmha(cluster, "n1", *command, "--dry-run").out
     assert not read_disks(cluster)
     assert kvmha(cluster, "n1", *command).out.endswith("new1: running on n2\n")
-    (disk,), (file,) = read_disks(cluster), pool.glob("new1*")
+    (disk,) = read_disks(cluster)
+    (file,) = pool.glob("new1*")
     assert (disk.state, disk.work, disk.size) == ("ready", "", 2 << 40)
     assert file.stat().st_blocks * 512 < 4 << 20
     assert "qemu" not in cluster.run("n2", "ss", "--listening", "--tcp", "--processes").out

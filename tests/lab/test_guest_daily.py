@@ -10,7 +10,8 @@ from tests.lab import small_guests
 from tests.lab.shared_folder import share
 from tests.lab.test_guest_commands import kvmha, pids
 
-NAME, NEW = "day1", "day2"
+NAME = "day1"
+NEW = "day2"
 FOLDER = "/srv/day"
 DISK = f"{FOLDER}/system.img"
 QUICK = "options.force_stop=true"
@@ -224,7 +225,8 @@ def test_a_renamed_guest_keeps_its_uefi_variables_its_tpm_and_its_earlier_defini
     assert "has no screen" in refusal(cluster, "n1", "console", NAME, "--vnc")
     no_port = cluster.run("n1", "script", "-qec", f"kvmha guest console {NAME}", "/dev/null", ok=(2,)).out
     assert "has no serial port" in no_port
-    uuid, folder = small_guests.uuid_of(NAME), "/var/lib/libvirt/qemu/nvram"
+    uuid = small_guests.uuid_of(NAME)
+    folder = "/var/lib/libvirt/qemu/nvram"
     # The end of the file is room that the firmware does not use.
     mark = "printf kept | dd of=$0 bs=1 seek=$(($(stat -c %s $0) - 4)) conv=notrunc"
     cluster.run("n2", "sh", "-c", mark, f"{folder}/{NAME}_VARS.fd")

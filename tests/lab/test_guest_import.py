@@ -23,7 +23,9 @@ from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool, read_disks, remove_
 from tests.lab.shared_folder import share
 from tests.lab.small_guests import BOOT_SECTOR
 
-OLD, IMAGES, GIB = "n3", "/var/lib/vz/images/101", 1 << 30
+OLD = "n3"
+IMAGES = "/var/lib/vz/images/101"
+GIB = 1 << 30
 
 FROM_PROXMOX = ("guest", "import", f"ssh://root@{OLD}/101", "network=vmbr0:br0", QUICK)
 

@@ -8,9 +8,13 @@ import pytest
 
 from kvmha.lab.guest import domain_xml
 
-GUEST, NODE = "web3", "n3"
-CONFIG, HOME, DISK = "/etc/kvmha/guests/health.xml", "/run/kvmha-test-storage", "/run/kvmha-test-storage/disk"
-DEGRADED, PENDING = 190, 193
+GUEST = "web3"
+NODE = "n3"
+CONFIG = "/etc/kvmha/guests/health.xml"
+HOME = "/run/kvmha-test-storage"
+DISK = "/run/kvmha-test-storage/disk"
+DEGRADED = 190
+PENDING = 193
 
 
 def call(cluster, action, depth=0, *, config=CONFIG, **params):

@@ -6,7 +6,8 @@ from xml.sax.saxutils import escape
 
 import pytest
 
-NODE, GUEST = "n2", "web2"
+NODE = "n2"
+GUEST = "web2"
 FOLDER = "/srv/kvmha-test"
 PREFIX = "7d9f0c11-5f0a-4c55-9a57-"
 UUID = PREFIX + "0d3c6a2b10{:02x}"
@@ -93,7 +94,8 @@ def stuck(bench):
 
 @pytest.mark.slow(rare="guests whose names look alike, and a libvirt that hangs")
 def test_names_that_look_alike_are_told_apart_with_libvirt_and_without(bench, stuck):
-    here, absent = ("web.1", "c++vm", "vm 7", "a,b", "ünï"), ("webX1", "cvm", "vm", "a", "uni")
+    here = ("web.1", "c++vm", "vm 7", "a,b", "ünï")
+    absent = ("webX1", "cvm", "vm", "a", "uni")
     paths = {name: bench.machine(number, name) for number, name in enumerate((*here, *absent))}
     number = {name: number for number, name in enumerate(paths)}
     for name in here:
@@ -190,7 +192,8 @@ def test_a_start_waits_for_a_libvirt_that_restarts(bench):
 def test_a_guest_is_saved_at_stop_and_goes_on_even_if_the_agent_was_killed_while_it_saved(bench):
     path = bench.machine(16)
     given = {"config": path, "snapshot": FOLDER, "peer_check": "false"}
-    name, state = "kvmha-16", f"{FOLDER}/kvmha-16.state"
+    name = "kvmha-16"
+    state = f"{FOLDER}/kvmha-16.state"
     assert bench.call("start", 16, **given).rc == 0
     assert bench.call("stop", 16, **given).rc == 0
     assert bench.run("test", "-e", state, ok=None).rc == 0

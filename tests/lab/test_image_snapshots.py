@@ -43,7 +43,8 @@ def test_a_guest_moves_with_its_snapshots_and_is_restored_there(cluster, pool): 
 
 @pytest.mark.slow
 def test_a_snapshot_has_all_that_the_guest_had_written_and_it_writes_on(cluster, writer, tmp_path):  # noqa: F811
-    before, made = writer.written, create(cluster, NODE, GUEST)
+    before = writer.written
+    made = create(cluster, NODE, GUEST)
     begin_move(cluster, config=CONFIG, migrate_options="--unsafe")
     cluster.wait("the guest has moved", lambda: status(cluster, TARGET).startswith("running"), limit=60)
     assert call(cluster, "migrate_from", TARGET, config=CONFIG).rc == 0

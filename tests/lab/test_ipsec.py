@@ -73,7 +73,8 @@ def line(tmp_path):
 
 
 def set_up(line, site, node, secret):
-    lab, text = line.labs[site], CONF.replace("SECRET", secret)
+    lab = line.labs[site]
+    text = CONF.replace("SECRET", secret)
     if site == "b":
         text = re.sub("(local|remote)_ts", lambda found: "local_ts" if found[1] == "remote" else "remote_ts", text)
     lab.write_file(node, PATH, text, mode=0o600)

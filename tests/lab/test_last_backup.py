@@ -10,8 +10,10 @@ from tests.lab.cluster_backups import backups_of
 from tests.lab.test_guest_commands import kvmha, pids
 from tests.lab.test_guest_daily import has_failures
 
-NAME, DISK = "leaver1", "/var/lib/libvirt/images/leaver1.img"
-FOLDER, PROBE = "/srv/leaver", "/usr/local/bin/probe-leaver"
+NAME = "leaver1"
+DISK = "/var/lib/libvirt/images/leaver1.img"
+FOLDER = "/srv/leaver"
+PROBE = "/usr/local/bin/probe-leaver"
 
 AWAY = f"/run/kvmha/shut-down/{NAME}"
 SHUTDOWN_S = 12

@@ -86,7 +86,8 @@ CHANGE = ("crm_attribute", "--type=crm_config", "--name=cluster-recheck-interval
 
 @pytest.mark.slow(rare="a cluster with Pacemaker's ACLs")
 def test_with_the_role_of_the_docs_the_exporter_reads_all_and_changes_nothing(exporters, checkout):
-    cluster, node = exporters, exporters.nodes[0]
+    cluster = exporters
+    node = exporters.nodes[0]
     commands = re.findall(r"^    (pcs acl .*)$", (checkout / "docs/metrics.md").read_text(), re.MULTILINE)
     assert len(commands) == 3
     try:

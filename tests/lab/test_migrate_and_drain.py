@@ -9,7 +9,9 @@ import pytest
 from tests.lab.guest_migration import when_it_is_handed_over
 from tests.lab.node_packages import unpack_packages
 
-GUEST, NODE, TARGET = "web3", "n3", "n2"
+GUEST = "web3"
+NODE = "n3"
+TARGET = "n2"
 
 
 @pytest.fixture
@@ -225,7 +227,8 @@ def ask(cluster, text):
 @pytest.mark.slow(rare="a guest whose disk only its node has")
 def test_a_guest_takes_its_own_disk_along_and_leaves_none_that_could_be_started(local):
     local.wait("the guest has its disk", lambda: ask(local, "write 7 before-the-move") == "wrote 7")
-    told, boot = ask(local, "sum 0 100"), local.boot_id(GUEST)
+    told = ask(local, "sum 0 100")
+    boot = local.boot_id(GUEST)
     found = json.loads(kvmha(local, "migrate", GUEST, TARGET, "--copy-disks", "--json").out)
     assert (found["result"], found["is_cold"], [each["path"] for each in found["copied"]]) == ("moved", True, [DISK])
     assert found["copied"][0]["sent"] < found["copied"][0]["size"], "holes are not sent"

@@ -17,7 +17,9 @@ from tests.lab.guest_migration import (
     when_memory_flows,
 )
 
-GUEST, NODE, TARGET = guest_migration.GUEST, guest_migration.NODE, guest_migration.TARGET
+GUEST = guest_migration.GUEST
+NODE = guest_migration.NODE
+TARGET = guest_migration.TARGET
 
 
 @pytest.mark.slow(rare="an agent that is killed during a move")
@@ -126,7 +128,8 @@ def test_a_target_that_hangs_in_the_last_step_and_goes_on_later_makes_no_second_
 )
 def test_a_changed_tuning_parameter_is_reloaded_without_a_restart(cluster, name, value):
     give_history(cluster)
-    before, reloads = hear(cluster), count_reloads(cluster)
+    before = hear(cluster)
+    reloads = count_reloads(cluster)
     resource = ("crm_resource", "--resource", GUEST)
     try:
         cluster.run(NODE, *resource, "--set-parameter", name, "--parameter-value", value)

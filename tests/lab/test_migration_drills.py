@@ -29,8 +29,9 @@ from tests.lab.root_qemu import set_qemu_as_root
 SLOW = {"migration_bandwidth": "15"}
 """MiB/s: the memory of the lab's guest takes some seconds."""
 
-ORDERS, MEMORY = "16514", "49152-49215"
-"""The ports over which the two libvirts speak, and over which QEMU sends the guest."""
+# The ports over which the two libvirts speak, and over which QEMU sends the guest.
+ORDERS = "16514"
+MEMORY = "49152-49215"
 
 CUT = """\
 add table inet cut

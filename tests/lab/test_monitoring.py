@@ -30,8 +30,9 @@ pytestmark = [
     pytest.mark.skipif(bool(missing_programs()), reason=f"not installed: {', '.join(missing_programs())}"),
 ]
 
-LOST, GUEST = "n3", "web3"
-"""The node that loses its power, and the guest that it takes along."""
+# The node that loses its power, and the guest that it takes along.
+LOST = "n3"
+GUEST = "web3"
 
 
 class PowerCut(Record):
@@ -59,7 +60,8 @@ def monitoring(lab, build):
 
 @pytest.fixture(scope="module")
 def power_cut(monitoring):
-    cluster, host = monitoring.cluster, monitoring.host
+    cluster = monitoring.cluster
+    host = monitoring.host
     # After a power cycle in an earlier test its alert fires for a quarter of an hour, and is not sent a second time.
     alert = f'ALERTS{{node="{LOST}",alertname=~"KvmhaNodeLost|KvmhaNodeFenced"}}'
     firing = f'kvmha_power_cycle_age_seconds{{node="{LOST}"}} < 900 or {alert}'

@@ -12,10 +12,14 @@ from kvmha.tools.pacemaker.cib import node_status
 from tests.lab import small_guests
 from tests.lab.test_guest_commands import kvmha, pids
 
-SITE, FRONT, BOOKS, DATABASE = "site1", "front1", "books1", "web2"
+SITE = "site1"
+FRONT = "front1"
+BOOKS = "books1"
+DATABASE = "web2"
 ADDRESSES = {SITE: "10.77.0.97", BOOKS: "10.77.0.98"}
 STORAGE = "/run/kvmha-test-full"
-BOOT_S, FULL_S = 90, 300
+BOOT_S = 90
+FULL_S = 300
 
 CHECKS = ("service.interval=10", "service.timeout=10", f"options.boot_timeout={BOOT_S}")
 

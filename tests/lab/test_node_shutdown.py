@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-GUEST, NODE = "web3", "n3"
+GUEST = "web3"
+NODE = "n3"
 IMMOVABLE = "web2"
 """A guest that may not migrate, and so has to be shut down."""
 

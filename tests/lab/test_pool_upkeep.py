@@ -18,7 +18,8 @@ from kvmha.tools.pacemaker.cib import pool_disks
 from tests.lab import shared_folder, small_guests
 from tests.lab.story_lab import note_time
 
-FOLDER, DESCRIPTION = "/srv/upkeep", "/etc/kvmha/cluster.yaml"
+FOLDER = "/srv/upkeep"
+DESCRIPTION = "/etc/kvmha/cluster.yaml"
 
 EDIT = """\
 import json, sys
@@ -109,7 +110,8 @@ def test_only_a_disk_that_nothing_has_named_for_seven_days_is_deleted(cluster, f
     disks = set_disks(cluster, old=expired(), new={}, linked=expired(), below=expired())
     (folder / "foreign-vda.qcow2").write_bytes(b"")
     # Only n3 has this guest, which is not the cluster's: one disk by a link, and one below an image.
-    top, link = "/var/lib/libvirt/images/upkeep.qcow2", "/var/lib/libvirt/images/upkeep-link.qcow2"
+    top = "/var/lib/libvirt/images/upkeep.qcow2"
+    link = "/var/lib/libvirt/images/upkeep-link.qcow2"
     cluster.run("n3", "qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", disks["below"].source, top)
     cluster.run("n3", "ln", "-sf", disks["linked"].source, link)
     second = f"<disk type='file'><driver type='qcow2'/><source file='{link}'/><target dev='vdb'/></disk>"

@@ -30,7 +30,8 @@ def pair(request):
     guests = tuple(guest.replace(cores=2) if guest.name == TWO_CORES else guest for guest in plan.guests)
     lab = StoryLab(Host(), plan.replace(guests=guests, token_ms=LONG_TOKEN_MS))
     next_release.ensure_archive(lab.host)
-    before, request.session.stash[LAB] = request.session.stash.get(LAB, None), lab
+    before = request.session.stash.get(LAB, None)
+    request.session.stash[LAB] = lab
     try:
         lab.up(lambda _phase, _text: None)
         with next_release.offered(lab):
@@ -63,7 +64,8 @@ def upgrade(pair, node, steps, log):
 
 
 def test_a_pair_becomes_one_of_debian_13_and_only_the_guests_restart_that_the_page_names(pair, checkout, request):
-    page, boots = (checkout / "docs/debian-13.md").read_text(), read_boots(pair)
+    page = (checkout / "docs/debian-13.md").read_text()
+    boots = read_boots(pair)
     ((_, listing, _),) = typed_page.commands(typed_page.section(page, "Which guests restart"))
     listed = "".join(pair.run(node, "bash", "-c", listing).out for node in pair.nodes)
     named = re.findall(r"<name>(.*)</name>", listed)

@@ -20,9 +20,12 @@ from tests.lab.test_getting_started import read_description, read_section
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(5400)]
 
-NAMES, OTHER = {"a": "demo", "b": "lyon"}, {"a": "b", "b": "a"}
-HOSTS, NAS, POOL = ("n1", "n2"), "n3", "/srv/pool"
-"""The third node of each lab is its site's file server."""
+NAMES = {"a": "demo", "b": "lyon"}
+OTHER = {"a": "b", "b": "a"}
+# The third node of each lab is its site's file server.
+HOSTS = ("n1", "n2")
+NAS = "n3"
+POOL = "/srv/pool"
 
 LET_WRITE = "usermod --shell /bin/sh backup && mkdir ~backup/.ssh && install -d -o backup /srv/guests"
 PREPARE = "echo example | install -D -m 600 /dev/stdin /etc/kvmha/backup.key"
@@ -35,14 +38,18 @@ class Reader:
     """Who follows the page."""
 
     def __init__(self, labs, checkout, log):
-        self.labs, self.checkout, self.log = labs, checkout, log
+        self.labs = labs
+        self.checkout = checkout
+        self.log = log
         # The page has its commands within a list.
         steps = re.split(r"\n(?=\d\. )", read_section(checkout, "second-site", "Set up"))
         self.steps = [re.sub(r"(?m)^    ", "", step) for step in steps]
 
     def run(self, site, node, script, ok=(0,)):
-        lab, ask = self.labs[site], (f"SSH_ASKPASS={new_hosts.ANSWER}", "SSH_ASKPASS_REQUIRE=force")
-        begun, argv = lab.host.now(), ("env", "HOME=/root", *ask, "bash", "-c", f"cd /root && {{ {script}\n}} 2>&1")
+        lab = self.labs[site]
+        ask = (f"SSH_ASKPASS={new_hosts.ANSWER}", "SSH_ASKPASS_REQUIRE=force")
+        begun = lab.host.now()
+        argv = ("env", "HOME=/root", *ask, "bash", "-c", f"cd /root && {{ {script}\n}} 2>&1")
         done = lab.run(node, *argv, timeout=1500, ok=None)
         print(f"{site}{node[1:]}# {script}\n{done.out}[{done.rc}, {lab.host.now() - begun:.0f} s]", file=self.log)
         self.log.flush()
@@ -64,7 +71,8 @@ class Reader:
 
     def set_up_cluster(self, site, more):
         """Make what the page begins with: a cluster with a pool, whose hosts can write to their file server."""
-        lab, keys = self.labs[site], read_section(self.checkout, "getting-started", "Root's ssh")
+        lab = self.labs[site]
+        keys = read_section(self.checkout, "getting-started", "Root's ssh")
         assert new_hosts.type_in(lab, keys, self.log) == []
         self.run(site, NAS, LET_WRITE)
         self.admit(site, NAS, "backup", site)
@@ -148,7 +156,8 @@ def reader(request, checkout, tmp_path):
 
 
 def test_variables_tpm_and_encrypted_disk_arrive_by_plan_after_a_loss_and_on_each_way_back(reader, tmp_path):
-    first, home = reader.count_boots("a"), reader.labs["a"]
+    first = reader.count_boots("a")
+    home = reader.labs["a"]
     reader.run("a", "n1", "kvmha backup run web1")
     reader.follow_page()
 

@@ -199,7 +199,8 @@ def test_a_guest_gets_a_medium_and_an_interface_and_migrates_with_them(cluster):
         xml = cluster.run(node, "virsh", "dumpxml", "small").out
         return [each.source for each in drives.list_drives(xml)], [each.mac for each in interfaces.list_interfaces(xml)]
 
-    iso, xml = "/run/small.iso", drives.add_drive(small_guests.diskless_definition("small"))[0]
+    iso = "/run/small.iso"
+    xml = drives.add_drive(small_guests.diskless_definition("small"))[0]
     cluster.lab.write_file("n1", "/run/small.xml", xml)
     for node in cluster.nodes:
         cluster.run(node, "truncate", "--size", "1M", iso)
@@ -252,5 +253,6 @@ def test_the_load_of_a_guest_is_measured_on_another_node(cluster):
 def test_a_guest_is_exported(cluster):
     kvmha(cluster, "n1", "export", "web2", "--kubevirt", "/run/exported")
     text = cluster.run("n1", "sh", "-c", "cat /run/exported/virtual-machine.yaml && rm -r /run/exported").out
-    guest, domain = cluster.plan.guest("web2"), yaml.safe_load(text)["spec"]["template"]["spec"]["domain"]
+    guest = cluster.plan.guest("web2")
+    domain = yaml.safe_load(text)["spec"]["template"]["spec"]["domain"]
     assert (domain["firmware"]["uuid"], domain["devices"]["interfaces"][0]["macAddress"]) == (guest.uuid, guest.mac)

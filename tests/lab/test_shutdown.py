@@ -161,7 +161,8 @@ def test_a_low_battery_shuts_all_nodes_down_before_it_is_empty(cluster):
             journal = read_journals(cluster, began_at)
             assert_undisturbed(journal)
             assert re.findall(r"(\S+) kvmha\S+ powering off", journal)[-1].startswith("n1"), "the primary is the last"
-            web1, web2 = read_ending(cluster, "web1", "n1"), read_ending(cluster, "web2", "n2")
+            web1 = read_ending(cluster, "web1", "n1")
+            web2 = read_ending(cluster, "web2", "n2")
             assert (web1[1], web2[1], web1 > web2) == ("shutdown", "destroyed", True)
             assert max(map(int, re.findall(r"powering off after (\d+) s", journal))) < 100
         finally:

@@ -13,7 +13,8 @@ from tests.lab.fresh_cluster import newest
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
-GUEST, OTHER = "rec1", "rec2"
+GUEST = "rec1"
+OTHER = "rec2"
 LOST = ("site", "switch", GUEST, "--lost", "--confirm", "paris")
 ROLE = ("crm_resource", "--resource", GUEST, "--meta", "--get-parameter", "target-role")
 
@@ -102,7 +103,8 @@ def test_a_power_cut_of_the_home_costs_no_more_than_the_quote(sites, work, secon
         working.result()
     quote_s = sites.result("b", *LOST)["losses"].get(GUEST, 0.0)
 
-    at_home, here = sites.records("a", GUEST), sites.records("b", GUEST)
+    at_home = sites.records("a", GUEST)
+    here = sites.records("b", GUEST)
     kept = sum(ours == theirs for ours, theirs in zip(at_home, here))
     # From the last look before the first lost record was written.
     lost_s = 0.0 if kept == len(at_home) else cut_at - max(at for at, count in seen if count <= kept)

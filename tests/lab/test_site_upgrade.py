@@ -17,7 +17,8 @@ from tests.lab.shared_folder import gluster_folder
 
 pytestmark = [pytest.mark.slow(rare="the upgrade from the release before"), pytest.mark.timeout(1800)]
 
-EARLIER, GUEST = "29fb8672", "rec1"
+EARLIER = "29fb8672"
+GUEST = "rec1"
 
 OF_THE_LAB = {("fencing", "reduced"), ("pools", "reduced")}
 """No node has been switched off in a test, and the pool is as full as this machine's disk."""
@@ -46,7 +47,8 @@ def sites(request, checkout, tmp_path):
 
 def find_qemus(sites):
     """Return the ids of the guest's processes at home, by node."""
-    home, words = sites.clusters["a"], ("pgrep", "--full", f"[-]uuid {small_guests.uuid_of(GUEST)}")
+    home = sites.clusters["a"]
+    words = ("pgrep", "--full", f"[-]uuid {small_guests.uuid_of(GUEST)}")
     return {node: pids for node in home.nodes if (pids := home.run(node, *words, ok=(0, 1)).out.split())}
 
 
@@ -71,7 +73,8 @@ def back_up_and_pull(sites, typed_on):
 
 def migrate(sites, qemus, target):
     """Check that the guest still has these processes, migrate it by a command on its node, and return the new ones."""
-    home, (source,) = sites.clusters["a"], qemus
+    home = sites.clusters["a"]
+    (source,) = qemus
     assert find_qemus(sites) == qemus
     sites.kvmha("a", "migrate", GUEST, target, node=source)
     assert home.settled()[GUEST] == (target,)
@@ -98,8 +101,10 @@ def list_problems(sites):
 
 
 def test_both_sites_are_upgraded_node_by_node_without_a_restart_and_nothing_is_lost(sites, checkout):
-    home, package = sites.clusters["a"], newest(checkout)
-    (old_backup,), old_records = sites.result("a", "backup", "list", GUEST), sites.records("b", GUEST)
+    home = sites.clusters["a"]
+    package = newest(checkout)
+    (old_backup,) = sites.result("a", "backup", "list", GUEST)
+    old_records = sites.records("b", GUEST)
     assert old_records
     qemus = find_qemus(sites)
     (first,) = qemus

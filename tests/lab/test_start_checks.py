@@ -8,7 +8,9 @@ import pytest
 
 from kvmha.lab.process_watch import ProcessWatch
 
-GUEST, HOME, ELSEWHERE = "web3", "n3", "n1"
+GUEST = "web3"
+HOME = "n3"
+ELSEWHERE = "n1"
 
 
 def call(cluster, action, node=HOME, *, instance=GUEST, config=f"/etc/kvmha/guests/{GUEST}.xml", **rest):

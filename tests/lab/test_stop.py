@@ -9,7 +9,9 @@ import pytest
 
 from tests.lab.story_lab import note_time
 
-GUEST, NODE, OTHER = "web3", "n3", "n2"
+GUEST = "web3"
+NODE = "n3"
+OTHER = "n2"
 PATH = f"/etc/kvmha/guests/{GUEST}.xml"
 
 # Run in a node: the agent in a process group of its own, killed as a whole after so many seconds, as Pacemaker does.

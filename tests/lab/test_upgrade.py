@@ -13,7 +13,8 @@ from tests.lab.test_guest_commands import NEW, new_definition, pids
 AGENTS = "/usr/lib/ocf/resource.d/kvmha"
 LIBRARY = "/usr/lib/python3/dist-packages/kvmha"
 
-EARLIER, EARLIER_NODE = "064374f5", "n2"
+EARLIER = "064374f5"
+EARLIER_NODE = "n2"
 
 
 @pytest.mark.slow(rare="an agent that is called in the middle of an upgrade")

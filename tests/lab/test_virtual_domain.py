@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-GUEST, NODE = "web3", "n3"
+GUEST = "web3"
+NODE = "n3"
 DEGRADED = 190
 
 
@@ -174,10 +175,8 @@ def test_a_slip_in_a_new_resource_fences_no_node(cluster, strangers):
 @pytest.fixture
 def strangers(cluster):
     """On each node what looks like a guest that no resource has started, and which a new one could mean."""
-    program, words = (
-        "/var/tmp/qemu-stranger",
-        "-f /dev/null -- -name guest=mail -uuid 3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1aff",
-    )
+    program = "/var/tmp/qemu-stranger"
+    words = "-f /dev/null -- -name guest=mail -uuid 3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1aff"
     for node in cluster.nodes:
         cluster.run(node, "cp", "/usr/bin/tail", program)
         cluster.run(node, "systemd-run", "--quiet", "--collect", "--unit=kvmha-test-stranger", program, *words.split())

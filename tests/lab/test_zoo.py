@@ -25,11 +25,16 @@ GROUP_SIZE = 3
 class InLab:
     """The place of a keeper. Guests start on the first node, and migrate to the one that loses its power."""
 
-    program, python = "kvmha", "python3"
+    program = "kvmha"
+    python = "python3"
 
     def __init__(self, cluster, folder, ceph):
-        self.cluster, self.folder, self.nodes, self.doomed = cluster, folder, cluster.nodes, cluster.nodes[1]
-        self.ceph, self.is_cut = ceph, False
+        self.cluster = cluster
+        self.folder = folder
+        self.nodes = cluster.nodes
+        self.doomed = cluster.nodes[1]
+        self.ceph = ceph
+        self.is_cut = False
 
     def connect_storage(self, node):
         """Give a node the folder, Ceph's files and the block device, until it loses its power."""
@@ -112,7 +117,8 @@ def place(cluster, folder, group, tmp_path):
     unpack_packages(cluster.lab, cluster.nodes, "openvswitch-switch", "qemu-block-extra")
     furnish(folder)
     Workplace(folder)
-    lab, first = InLab(cluster, folder, tmp_path / "ceph"), cluster.nodes[0]
+    lab = InLab(cluster, folder, tmp_path / "ceph")
+    first = cluster.nodes[0]
     settings = {"repository": f"{FOLDER}/repository", "password_file": f"{FOLDER}/password"}
     with (
         loop_device(tmp_path) as device,
@@ -140,7 +146,8 @@ def place(cluster, folder, group, tmp_path):
 
 
 def test_every_guest_goes_through_every_operation(place, group):
-    keepers, failures = [Keeper(place, animal) for animal in group], []
+    keepers = [Keeper(place, animal) for animal in group]
+    failures = []
     for operation in OPERATIONS:
         for keeper in list(keepers):
             try:

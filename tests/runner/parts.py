@@ -39,20 +39,23 @@ def split(seconds, count):
     """
     if not 1 <= count <= len(seconds):
         raise ValueError(f"cannot make {count} parts (1 to {len(seconds)})")
-    low, high = 0, sum(seconds.values())
+    low = 0
+    high = sum(seconds.values())
     while low < high:
         limit = (low + high) // 2
         low, high = (low, limit) if len(_fill(seconds, limit)) <= count else (limit + 1, high)
     parts = _fill(seconds, low)
     while len(parts) < count:
         longest = max((part for part in parts if len(part) > 1), key=lambda part: sum(map(seconds.get, part)))
-        at, half = parts.index(longest), len(longest) // 2
+        at = parts.index(longest)
+        half = len(longest) // 2
         parts[at : at + 1] = [longest[:half], longest[half:]]
     return parts
 
 
 def _fill(seconds, limit):
-    parts, used = [[]], 0
+    parts = [[]]
+    used = 0
     for file, needed in seconds.items():
         # A file that is longer than the limit is a part by itself.
         if parts[-1] and used + needed > limit and not _is_first_lab(file, parts[-1]):

@@ -59,7 +59,9 @@ class Stopwatch:
     """Prints the seconds of each file in which nothing has failed."""
 
     def __init__(self):
-        self.seconds, self.failed, self.shared_s = Counter(), set(), 0.0
+        self.seconds = Counter()
+        self.failed = set()
+        self.shared_s = 0.0
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef):

@@ -62,9 +62,12 @@ class Run:
     """Runs every stage, whatever became of the others, and prints its output when it has ended."""
 
     def __init__(self, checkout: Path, logs: Path):
-        self.checkout, self.logs = checkout, logs
-        self.results, self.is_interrupted = [], False
-        self._running, self._lock = set(), threading.RLock()
+        self.checkout = checkout
+        self.logs = logs
+        self.results = []
+        self.is_interrupted = False
+        self._running = set()
+        self._lock = threading.RLock()
 
     def run_side_by_side(self, queues):
         with ThreadPoolExecutor(len(queues)) as threads:
@@ -85,7 +88,8 @@ class Run:
         for stage in stages:
             if self.is_interrupted:
                 return
-            begun, log = time.monotonic(), self.logs / f"{stage.name}.log"
+            begun = time.monotonic()
+            log = self.logs / f"{stage.name}.log"
             with self._lock:
                 print(f"dev: {stage.name} begins (log: {log})", flush=True)
             with log.open("w") as file:
@@ -142,7 +146,8 @@ def unprivileged_copy(checkout):
 
 def format_summary(results, seconds):
     """Return the last lines of a run: the minutes of each stage, what failed, and the numbers of tests."""
-    lines, total = [], Counter()
+    lines = []
+    total = Counter()
     for result in results:
         verdict = "passed" if result.has_passed else f"FAILED (exit code {result.code})"
         counts = ", ".join(f"{number} {word}" for word, number in result.counts.items() if word != "deselected")

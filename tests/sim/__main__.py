@@ -25,7 +25,8 @@ def show(case, what="", fault=""):
                     run.world.note(f"VIOLATION: {violation}")
                 print(run.world.story(1000), end="\n\n")
     else:
-        points, began = driver.find_points(case) if what == "all" else driver.choose_points(case), time.process_time()
+        points = driver.find_points(case) if what == "all" else driver.choose_points(case)
+        began = time.process_time()
         print(*driver.try_points(case, points), sep="\n\n")
         seconds = time.process_time() - began
         print(f"{case}: {len(points)} of {len(driver.find_points(case))} points, {seconds:.1f} s of processor")

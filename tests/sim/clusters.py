@@ -86,7 +86,8 @@ def share_folder(world, names, path=SHARED):
 def start_cluster(world, text):
     """Give the hosts of a cluster.yaml its files, switch them on, apply it, and prove its fencing."""
     description = cluster_yaml.parse(text, "cluster.yaml")
-    files, nodes = render.render(description, "cib"), [world.nodes[node.name] for node in description.nodes]
+    files = render.render(description, "cib")
+    nodes = [world.nodes[node.name] for node in description.nodes]
     for node in nodes:
         node.files.put("/root/cluster.yaml", text)
         node.files.put("/etc/corosync/corosync.conf", files["corosync.conf"])
@@ -107,7 +108,8 @@ def start_cluster(world, text):
 
 def add_guest(world, node, name, *formats, fields="", devices=""):
     """Add a guest with a disk of 16 MiB on the shared storage for each format; ``devices`` are more, as XML."""
-    host, disks = world.nodes[node], devices
+    host = world.nodes[node]
+    disks = devices
     for letter, image_format in zip("abc", formats):
         path = f"{SHARED}/{name}-vd{letter}.{image_format}"
         images.create(host, path, image_format, 16 << 20)
@@ -121,7 +123,8 @@ def add_guest(world, node, name, *formats, fields="", devices=""):
 @stored
 def empty_nodes(count=3):
     """Return a cluster n1, n2, ... on NFS, with the pools one and two, and no guest."""
-    world, names = World(), [f"n{number + 1}" for number in range(count)]
+    world = World()
+    names = [f"n{number + 1}" for number in range(count)]
     nodes = add_hosts(world, names)
     share_folder(world, names)
     timers.leave_out(world, "kvmha-backup.timer")

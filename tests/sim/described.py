@@ -10,7 +10,8 @@ from tests.sim.clusters import SHARED
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.verbs.cluster import DESCRIPTION, bare_hosts
 
-APPLY, DIFF = f"cluster apply {DESCRIPTION}", f"cluster diff {DESCRIPTION}"
+APPLY = f"cluster apply {DESCRIPTION}"
+DIFF = f"cluster diff {DESCRIPTION}"
 
 WEB1 = f"  - {{name: web1, config: {SHARED}/web1.xml, prefers: n1}}\n"
 WEB2 = f"  - {{name: web2, config: {SHARED}/web2.xml, prefers: n2}}\n"

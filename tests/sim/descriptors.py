@@ -16,8 +16,13 @@ class OpenFile:
     """An open file with its position; it may be open in several processes."""
 
     def __init__(self, node, path, flags, mode=0o644):
-        self.node, self.path, self.flags, self.position, self.holders = node, path, flags, 0, 0
-        files, writes = node.files, flags & os.O_ACCMODE != os.O_RDONLY
+        self.node = node
+        self.path = path
+        self.flags = flags
+        self.position = 0
+        self.holders = 0
+        files = node.files
+        writes = flags & os.O_ACCMODE != os.O_RDONLY
         entry = files.find(path)
         if entry is not None and flags & os.O_CREAT and flags & os.O_EXCL:
             raise error(errno.EEXIST, path)
@@ -61,7 +66,8 @@ class OpenFile:
         return self.position
 
     def _find_data_or_hole(self, offset, whence, block=BLOCK):
-        size, content = self.entry.size, self.entry.content
+        size = self.entry.size
+        content = self.entry.content
         starts = range(0, size, block) if isinstance(content, bytes) else content.records
         filled = {start // block for start in starts}
         later = [number for number in filled if number >= offset // block]
@@ -103,7 +109,9 @@ class PipeEnd:
     """The end of a pipe that is written; ``PipeReader`` is the other. A pipe is never full."""
 
     def __init__(self, world):
-        self.world, self.data, self.holders = world, bytearray(), 0
+        self.world = world
+        self.data = bytearray()
+        self.holders = 0
         self.is_streamed = False
         """Whether a PipeReader reads it; else it only collects."""
         self.is_broken = False
@@ -121,7 +129,8 @@ class PipeEnd:
 
 class PipeReader:
     def __init__(self, end):
-        self.end, self.holders = end, 0
+        self.end = end
+        self.holders = 0
 
     def is_readable(self):
         return bool(self.end.data) or not self.end.holders
@@ -155,7 +164,11 @@ class RawStream(io.RawIOBase):
     """A descriptor as ``open`` wants it."""
 
     def __init__(self, process, fd, name, closes=True):
-        self._process, self._fd, self._opened, self.name, self._closes = process, fd, process.fds[fd], name, closes
+        self._process = process
+        self._fd = fd
+        self._opened = process.fds[fd]
+        self.name = name
+        self._closes = closes
 
     def readable(self):
         return True
@@ -204,7 +217,8 @@ class TextOutput(io.TextIOBase):
     encoding = "utf-8"
 
     def __init__(self, process, fd):
-        self._process, self._fd = process, fd
+        self._process = process
+        self._fd = fd
 
     def write(self, text):
         if self._fd in self._process.fds:

@@ -17,7 +17,8 @@ class Disk:
         end = min(offset + count, self.size)
         data = bytearray(max(end - offset, 0))
         for start, record in self.records.items():
-            first, last = max(start, offset), min(start + len(record), end)
+            first = max(start, offset)
+            last = min(start + len(record), end)
             if first < last:
                 data[first - offset : last - offset] = record[first - start : last - start]
         return bytes(data)
@@ -28,7 +29,8 @@ class Disk:
         self.size = max(self.size, end)
         for start in range(offset - offset % SECTOR, end, SECTOR):
             sector = bytearray(self.records.get(start, b"").ljust(SECTOR, b"\0"))
-            first, last = max(start, offset), min(start + SECTOR, end)
+            first = max(start, offset)
+            last = min(start + SECTOR, end)
             sector[first - start : last - start] = data[first - offset : last - offset]
             record = bytes(sector).rstrip(b"\0")
             if record:

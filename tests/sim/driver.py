@@ -143,13 +143,17 @@ class Run:
     """One run of a case, with a fault at one point or without any."""
 
     def __init__(self, case, point=None):
-        self.case, self.point, self.steps, self.second = case, point, [], None
+        self.case = case
+        self.point = point
+        self.steps = []
+        self.second = None
         self.world = case.world()
         self.world.events.clear()
         self._changes = None
 
     def _on_step(self, process, name):
-        world, point = self.world, self.point
+        world = self.world
+        point = self.point
         self.steps.append(Step(name, process.node.name, process.origin is self.command, world.changes != self._changes))
         self._changes = world.changes
         if point is None or len(self.steps) != point.number:
@@ -176,7 +180,9 @@ class Run:
         return self
 
     def _run(self):
-        world, case, point = self.world, self.case, self.point
+        world = self.world
+        case = self.case
+        point = self.point
         before = invariants.describe_state(world)
         # Such as a split brain, or a loss to accept: only this command can end them.
         awaiting_decision = recovery.list_troubles(world)
@@ -242,7 +248,8 @@ def _begins_well(case):
 def find_steps(case):
     """Return the steps of a run without faults, by number; of a loop that waits only the first rounds."""
     assert not (case.is_done and case.is_done(case.world())), f"{case}: is done before it is typed"
-    steps, seen = {}, Counter()
+    steps = {}
+    seen = Counter()
     for number, step in enumerate(Run(case).run().steps, 1):
         if step.is_new:
             seen.clear()
@@ -254,13 +261,16 @@ def find_steps(case):
 
 def find_points(case):
     """Return each fault at each step, but none that is bound to end as the one before it."""
-    world, steps = case.world(), find_steps(case)
-    own, busy = world.nodes[case.node], {step.node for step in steps.values()}
+    world = case.world()
+    steps = find_steps(case)
+    own = world.nodes[case.node]
+    busy = {step.node for step in steps.values()}
     others = [name for name in world.nodes if name != case.node]
     others = [name for name in others if name in busy] or others[:1]
     has_majority = len(faults.find_cluster(own)) > 2 and own.part(Corosync).is_running
     has_line = not world.is_line_cut and any(node.is_up and node.site != own.site for node in world.nodes.values())
-    points, is_new = [], False
+    points = []
+    is_new = False
     for number, step in steps.items():
         is_new |= step.is_new
         chosen = [(POWER, case.node)] if step.is_new else []

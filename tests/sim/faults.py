@@ -10,7 +10,11 @@ from tests.sim.tools.firewall import Firewall
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import Links
 
-KILL, ERROR, POWER, CUT, QUORUM = "kill", "error", "power cut", "links cut", "quorum lost"
+KILL = "kill"
+ERROR = "error"
+POWER = "power cut"
+CUT = "links cut"
+QUORUM = "quorum lost"
 
 LINE = "line cut"
 """No node of one site reaches the other site. That excuses nothing."""

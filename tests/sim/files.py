@@ -27,7 +27,10 @@ class Volume:
     """Files that are opened by a descriptor can still be written."""
 
     def __init__(self, number, size=500 * GIB):
-        self.number, self.size, self.free, self._inodes = number, size, size, 0
+        self.number = number
+        self.size = size
+        self.free = size
+        self._inodes = 0
 
     def next_inode(self):
         self._inodes += 1
@@ -37,20 +40,27 @@ class Volume:
 class Entry:
     """What a name leads to."""
 
-    kind, mode, uid, gid = 0, 0o644, 0, 0
-    volume, inode, changed_at = None, 0, 0.0
+    kind = 0
+    mode = 0o644
+    uid = 0
+    gid = 0
+    volume = None
+    inode = 0
+    changed_at = 0.0
     lock = None
     """The open files that hold its flock, each with whether it shares it."""
     size = 0
 
 
 class Folder(Entry):
-    kind, mode = stat.S_IFDIR, 0o755
+    kind = stat.S_IFDIR
+    mode = 0o755
 
     def __init__(self, volume=None):
         self.entries = {}
         if volume:
-            self.volume, self.inode = volume, volume.next_inode()
+            self.volume = volume
+            self.inode = volume.next_inode()
 
     def get(self, name):
         return self.entries.get(name)
@@ -60,7 +70,8 @@ class Folder(Entry):
 
 
 class Link(Entry):
-    kind, mode = stat.S_IFLNK, 0o777
+    kind = stat.S_IFLNK
+    mode = 0o777
 
     def __init__(self, target):
         self.target = target
@@ -92,11 +103,13 @@ class File(Entry):
 class Device(File):
     """A block device; its content is a Disk, or behaves like one."""
 
-    kind, mode = stat.S_IFBLK, 0o660
+    kind = stat.S_IFBLK
+    mode = 0o660
 
     def __init__(self, major, minor, content):
         super().__init__(content)
-        self.major, self.minor = major, minor
+        self.major = major
+        self.minor = minor
 
     def check_open(self, path, *, write):
         """Raise OSError if the device refuses to be opened."""
@@ -113,13 +126,17 @@ class Files:
     """A tree of files. Nothing in here is a step: played tools use it directly."""
 
     def __init__(self, world, volume):
-        self.world, self.root = world, Folder(volume)
+        self.world = world
+        self.root = Folder(volume)
         self.on_change = None
         """Called with each path that changes."""
 
     def _walk(self, path, follow=True):
         """Return the folder of a path, its last name, its entry or None, and its real path. Raises OSError."""
-        pending, folders, names, links = path.split("/")[::-1], [self.root], [], 0
+        pending = path.split("/")[::-1]
+        folders = [self.root]
+        names = []
+        links = 0
         while pending:
             name = pending.pop()
             if name in ("", "."):
@@ -137,7 +154,8 @@ class Files:
                 if links > 40:
                     raise error(errno.ELOOP, path)
                 if entry.target.startswith("/"):
-                    folders, names = [self.root], []
+                    folders = [self.root]
+                    names = []
                 pending += entry.target.split("/")[::-1]
                 continue
             folders.append(entry)

@@ -9,7 +9,8 @@ from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters
 from tests.sim.verbs.guests import find_root, with_files
 
-FILE, PATCH = "/root/new1.xml", "cibadmin --patch"
+FILE = "/root/new1.xml"
+PATCH = "cibadmin --patch"
 
 
 @clusters.stored

@@ -5,11 +5,16 @@ from __future__ import annotations
 from tests.sim.bystanders import Bystanders
 from tests.sim.violation import Violation
 
-MIB, SLOTS, MARK = 1 << 20, 8, b"record "
+MIB = 1 << 20
+SLOTS = 8
+MARK = b"record "
 
-END, STOP, REWIND, DROP = "end", "stop", "rewind", "drop"
-"""What an order allows for a guest: that its QEMU ends; that it then stays off; that its disks get an earlier state;
-that it loses a disk."""
+# What an order allows for a guest: that its QEMU ends; that it then stays off; that its disks get an earlier state;
+# that it loses a disk.
+END = "end"
+STOP = "stop"
+REWIND = "rewind"
+DROP = "drop"
 
 
 def own_records(records):
@@ -18,18 +23,21 @@ def own_records(records):
 
 class Guest:
     def __init__(self):
-        self.names, self.count = set(), 0
+        self.names = set()
+        self.count = 0
         self.disks = {}
         """The records that were flushed, by target."""
         self.dropped = set()
         """The targets that it has lost by an order since it last wrote to them: a new, empty disk may get one."""
-        self.site, self.booted_with = None, {}
-        """Its last boot, but for one at the same site that goes on from what was flushed, as in a failover."""
+        # Its last boot, but for one at the same site that goes on from what was flushed, as in a failover.
+        self.site = None
+        self.booted_with = {}
 
 
 class Guests:
     def __init__(self, world):
-        self.world, self.by_uuid = world, {}
+        self.world = world
+        self.by_uuid = {}
         self.states = {frozenset()}
         """Each state that a disk has had. A copy that is none of them is torn."""
         self.orders = set()
@@ -59,7 +67,8 @@ class Guests:
 
     def write(self, qemu):
         """Have a guest write its next record to each disk. The records lie a MiB apart, and overwrite older ones."""
-        guest, changes = self.find(qemu.uuid, qemu.name), self.world.changes
+        guest = self.find(qemu.uuid, qemu.name)
+        changes = self.world.changes
         guest.count += 1
         offset = (guest.count * 3 % SLOTS) * MIB + (1 << 16)
         for target, records in qemu.read_disks().items():
@@ -83,7 +92,8 @@ class Guests:
         for target, records in disks.items():
             if records is None:
                 continue
-            found, flushed = own_records(records), guest.disks.get(target)
+            found = own_records(records)
+            flushed = guest.disks.get(target)
             if found not in self.states:
                 return f"{target} is a mixture of states: {_format(found)}"
             may_differ = self.is_allowed(uuid, REWIND) if found else target in guest.dropped
@@ -93,13 +103,15 @@ class Guests:
 
     def booted(self, qemu):
         self.world.note(f"{qemu.name}: boots on {qemu.node.name}")
-        guest, disks = self.find(qemu.uuid, qemu.name), qemu.read_disks()
+        guest = self.find(qemu.uuid, qemu.name)
+        disks = qemu.read_disks()
         loss = self.find_loss(qemu.uuid, disks)
         if loss and self.is_watched:
             self.world.fail(Violation("no record is lost", f"{qemu.name} boots on {qemu.node.name}, and {loss}"))
         found = {target: own_records(records) for target, records in disks.items()}
         if (qemu.node.site, found) != (guest.site, guest.disks):
-            guest.site, guest.booted_with = qemu.node.site, dict(found)
+            guest.site = qemu.node.site
+            guest.booted_with = dict(found)
         guest.disks = found
 
     def ended(self, qemu, reason):

@@ -27,10 +27,13 @@ from tests.sim.violation import Violation
 
 DISKS = {"vda": "web1-vda", "vdb": "web1-vdb"}
 
-KILL, ERROR, REPLICATION = faults.KILL, faults.ERROR, "replication cut"
+KILL = faults.KILL
+ERROR = faults.ERROR
+REPLICATION = "replication cut"
 
-SHORT_CUT, SHORT_CUT_S = "short replication cut", 11.0
-"""The link is back just after DRBD has missed it, and before all monitors have run."""
+# The link is back just after DRBD has missed it, and before all monitors have run.
+SHORT_CUT = "short replication cut"
+SHORT_CUT_S = 11.0
 
 CUTS = (REPLICATION, SHORT_CUT)
 
@@ -79,7 +82,8 @@ def check_rest(world):
         raise Violation("the roles follow the guest", f"QEMU on {places}, and promoted: {find_primaries(world)}")
     for node in world.nodes.values():
         for name in DISKS.values():
-            side, told = replica(world, node.name, name), node.part(Pacemaker).private_attributes
+            side = replica(world, node.name, name)
+            told = node.part(Pacemaker).private_attributes
             if not (side and side.reaches_peer and side.disk == UP_TO_DATE and side.records == side.peer.records):
                 raise Violation("the replicas meet again", f"{name} on {node.name}: {side and side.connection}")
             if side.net["allow-two-primaries"] != "no" or node.host.list_names(DUAL_PRIMARY_MARKS):
@@ -165,12 +169,17 @@ class Run:
     """A scene with a fault before the step of that number, or without any."""
 
     def __init__(self, name, number=0, fault=""):
-        self.scene, self.number, self.fault = SCENES[name], number, fault
-        self.world, self.steps, self._changes = self.scene.world(), [], None
+        self.scene = SCENES[name]
+        self.number = number
+        self.fault = fault
+        self.world = self.scene.world()
+        self.steps = []
+        self._changes = None
         self._may_restart = False
 
     def _on_step(self, process, name):
-        world, fails = self.world, bool(self.scene.fails_at) and name.endswith(self.scene.fails_at)
+        world = self.world
+        fails = bool(self.scene.fails_at) and name.endswith(self.scene.fails_at)
         if not _is_ours(process):
             return False
         self.steps.append(driver.Step(name, process.node.name, True, world.changes != self._changes))
@@ -192,7 +201,8 @@ class Run:
 
     def _excuse(self, process):
         """Allow a restart after a failed action, but for a migration whose guest has not been handed over."""
-        action, guests = getattr(process.origin, "action", None), self.world.guests
+        action = getattr(process.origin, "action", None)
+        guests = self.world.guests
         source = [each for each in find_web1(self.world) if each.node.name == "n1"]
         is_before_hand_over = any(each.is_executing for each in source) and not any(
             step.name.endswith("memory 2 of 2") for step in self.steps[:-1]
@@ -216,7 +226,8 @@ class Run:
         return self
 
     def _run(self):
-        world, scene = self.world, self.scene
+        world = self.world
+        scene = self.scene
         world.guests.allow("web1", *scene.orders)
         world.on_step = self._on_step
         world.kvmha("n1", scene.line)
@@ -238,7 +249,9 @@ class Run:
 @functools.cache
 def find_points(name):
     """Return each fault at each step, as number and fault; of a loop that waits only the first rounds."""
-    points, seen, steps = [], Counter(), Run(name).run().steps
+    points = []
+    seen = Counter()
+    steps = Run(name).run().steps
     fails_at = SCENES[name].fails_at
     # Up to there a migration that fails is like any other.
     first = next((index for index, step in enumerate(steps) if fails_at and step.name.endswith(fails_at)), 0)

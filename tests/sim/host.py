@@ -31,7 +31,8 @@ class NodeHost(Host):
     """A node as the process that runs just now sees it."""
 
     def __init__(self, node):
-        self.node, self.world = node, node.world
+        self.node = node
+        self.world = node.world
 
     @property
     def files(self):
@@ -154,7 +155,8 @@ class NodeHost(Host):
         return list(results)
 
     def call_watched(self, call, watch, *, interval, what, timeout):
-        until, results = self.now() + timeout, [None]
+        until = self.now() + timeout
+        results = [None]
         thread = self._call_aside(call, results, 0)
         while not self.world.wait_until(lambda: thread.is_done, max(min(interval, until - self.now()), 0.001)):
             if self.now() >= until:
@@ -238,7 +240,8 @@ class NodeHost(Host):
 
     def set_owner(self, path, user, group):
         entry = self.files.get(path)
-        entry.uid, entry.gid = user, group
+        entry.uid = user
+        entry.gid = group
 
     def query_file_system(self, path):
         self.files.get(path)

@@ -26,7 +26,9 @@ class Defined:
     """A guest as the configuration has it."""
 
     def __init__(self, root, primitive, xml):
-        self.name, self.xml, self.uuid = primitive.get("id"), xml, parse_identity(xml.encode()).uuid
+        self.name = primitive.get("id")
+        self.xml = xml
+        self.uuid = parse_identity(xml.encode()).uuid
         self.should_run = primitive.find("meta_attributes/nvpair[@name='target-role'][@value='Stopped']") is None
         self.is_kept_stopped = kept_stopped.is_kept_stopped(root, self.name)
         self.is_at_other_site = kept_stopped.is_at_other_site(root, self.name)
@@ -81,7 +83,8 @@ def write_records(world, count=1):
 
 def watch(world):
     """Have the guests write, and the invariants checked, after each step that changes anything."""
-    world.watchers, world.guests.is_watched = [check_single_copies, write_records, check_disks], True
+    world.watchers = [check_single_copies, write_records, check_disks]
+    world.guests.is_watched = True
 
 
 def check_single_copies(world):
@@ -95,7 +98,8 @@ def check_single_copies(world):
 
 def check_disks(world):
     for partition in find_partitions(world):
-        nodes, owners = [member.node for member in partition.members if member.is_running], {}
+        nodes = [member.node for member in partition.members if member.is_running]
+        owners = {}
         nodes = [node for node in nodes if not node.unmounted]
         for guest in defined_guests(partition) if nodes else ():
             for path in guest.paths:
@@ -196,7 +200,8 @@ def check_status(world):
     world.wait_for_background()
     # A world in which a service waits for quorum cannot be copied.
     for partition in () if world.threads else find_partitions(world):
-        node, places = partition.members[0].node.name, find_places(world)
+        node = partition.members[0].node.name
+        places = find_places(world)
         attributes = [sorted(partition.cib.attributes(member.node.name)) for member in partition.members]
         key = hashlib.sha256(repr((sorted(describe_state(world)), partition.cib.text_on_disk.partition("\n")[2],
                                    places, attributes, find_leftovers(world))).encode()).digest()  # fmt: skip

@@ -34,13 +34,17 @@ def find_moments(case):
 
     Of the frame's own steps only that counts before which the node has the claim, and the cluster does not.
     """
-    moments, seen, is_new, is_claimed = {}, Counter(), False, False
+    moments = {}
+    seen = Counter()
+    is_new = False
+    is_claimed = False
     for number, step in enumerate(driver.Run(case).run().steps, 1):
         is_new |= step.is_new
         if step.is_own:
             is_first_claim = not is_claimed and bool(PUBLISHES.search(step.name))
             if is_first_claim or (is_new and not BOOKKEEPING.search(step.name)):
-                moments[number], is_new = (step, seen[step.name]), False
+                moments[number] = (step, seen[step.name])
+                is_new = False
             seen[step.name] += 1
             is_claimed |= is_first_claim
     return moments
@@ -51,9 +55,11 @@ def find_unrefused(case, others, nodes):
     for find_id in {other.find_id for other in others} - {None}:
         # It may need a world of its own, which cannot run within another; it keeps its answer.
         find_id()
-    moments, refused = find_moments(case), set()
+    moments = find_moments(case)
+    refused = set()
     numbers = {(step.name, count): number for number, (step, count) in moments.items()}
-    world, seen = case.world(), Counter()
+    world = case.world()
+    seen = Counter()
 
     def on_step(process, name):
         if process.origin is command:
@@ -85,7 +91,8 @@ def find_unrefused(case, others, nodes):
 
 
 def _find_refused(world, others, nodes, step):
-    before, steps_of_others = invariants.describe_state(world), []
+    before = invariants.describe_state(world)
+    steps_of_others = []
     # Until the cluster has the claim, another node cannot know it.
     for node in [node for node in nodes if node == world.process.node.name or not PUBLISHES.search(step)]:
         yield from ((other, node) for other in others if _is_refused(world, other, node, steps_of_others))

@@ -15,7 +15,10 @@ class Held:
     """A command that is held; ``done`` is what it did, once it has gone on and ended."""
 
     def __init__(self, world, node, line, steps):
-        self.world, self.steps, self.is_released, self.done = world, list(steps), False, None
+        self.world = world
+        self.steps = list(steps)
+        self.is_released = False
+        self.done = None
         world.note(f"{node}# kvmha {line}")
         world.on_step, self.command = self._on_step, world.start(node, "kvmha", *shlex.split(line))
 

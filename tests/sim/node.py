@@ -37,8 +37,14 @@ class Node(Parts):
     """A machine. Its parts may have the methods ``boot``, ``power_off`` and ``network_changed``."""
 
     def __init__(self, world, name, addresses=()):
-        self.world, self.name, self.addresses = world, name, tuple(addresses)
-        self.has_power, self.is_up, self.is_cut_off, self.boots, self.booted_at = False, False, False, 0, 0.0
+        self.world = world
+        self.name = name
+        self.addresses = tuple(addresses)
+        self.has_power = False
+        self.is_up = False
+        self.is_cut_off = False
+        self.boots = 0
+        self.booted_at = 0.0
         self.is_broken = False
         """Whether its management controller cannot switch it on."""
         self.has_controller = True
@@ -53,7 +59,9 @@ class Node(Parts):
         """Whether the address behind its name can be reached. corosync and DRBD have a second link."""
         self.site = ""
         """Where it stands, in a world with two sites."""
-        self.processes, self._last_pid, self.parts = {}, 100, {}
+        self.processes = {}
+        self._last_pid = 100
+        self.parts = {}
         self.log = []
         """Time, identifier, text and fields of what was written to the system log."""
         self.missing_programs = set()
@@ -114,7 +122,8 @@ class Node(Parts):
     def power_on(self, seconds=None):
         """Switch the node on; it is up that much later."""
         if not self.has_power and not self.is_broken:
-            self.has_power, self.boots = True, self.boots + 1
+            self.has_power = True
+            self.boots = self.boots + 1
             if len(self.dead_outlets) >= (len(self.cables) or 1):
                 # Whoever switches on a host without a live cable switches its outlets on.
                 self.dead_outlets.clear()
@@ -123,7 +132,9 @@ class Node(Parts):
 
     def _boot(self, boot):
         if self.has_power and boot == self.boots:
-            self.is_up, self.booted_at, self._last_pid = True, self.world.clock, 100
+            self.is_up = True
+            self.booted_at = self.world.clock
+            self._last_pid = 100
             self.tell_parts("boot")
             self.world.network_changed()
 
@@ -199,7 +210,8 @@ class ProcessTable(Folder):
         return folder
 
     def _describe(self, process):
-        name, threads = os.path.basename(process.argv[0])[:15], max(len(process.threads), 1)
+        name = os.path.basename(process.argv[0])[:15]
+        threads = max(len(process.threads), 1)
         parent = process.parent.pid if process.parent and process.parent.node is self.node else 1
         fields = [process.state, parent, *[0] * 48]
         fields[17], fields[19] = threads, int((process.started_at - self.node.booted_at) * 100)

@@ -34,7 +34,10 @@ class Process:
     """Whether a person sits at its input, who confirms what it asks."""
 
     def __init__(self, node, argv, *, env=None, parent=None, streams=(), on_signal=None):
-        self.node, self.world, self.argv, self.parent = node, node.world, tuple(argv), parent
+        self.node = node
+        self.world = node.world
+        self.argv = tuple(argv)
+        self.parent = parent
         self.pid = node.next_pid()
         self.env = {**ENVIRONMENT, **(env or {})}
         self.origin = parent.origin if parent else self
@@ -54,7 +57,8 @@ class Process:
         """Path and flags of what a played program has open, for /proc."""
         self.proc_files = {}
         """More files of its folder in /proc, by name."""
-        self.fds, self._last_fd = {}, FIRST_FD
+        self.fds = {}
+        self._last_fd = FIRST_FD
         for fd, opened in enumerate(streams):
             self.keep(opened, fd)
         self.threads = []
@@ -143,7 +147,8 @@ class Process:
         del self.node.processes[self.pid]
         for fd in list(self.fds):
             self.close(fd)
-        callbacks, self.on_end = self.on_end, []
+        callbacks = self.on_end
+        self.on_end = []
         for callback in callbacks:
             callback(self)
 
@@ -156,10 +161,13 @@ class Thread:
     """A thread of a simulated process."""
 
     def __init__(self, process, function):
-        self.process, self.function = process, function
-        self.is_ready, self.until = None, 0.0
-        """What it waits for: a predicate, or a time."""
-        self.is_done, self.pending = False, []
+        self.process = process
+        self.function = function
+        # What it waits for: a predicate, or a time.
+        self.is_ready = None
+        self.until = 0.0
+        self.is_done = False
+        self.pending = []
         self.greenlet = greenlet.greenlet(self._run, parent=process.world.scheduler)
         process.threads.append(self)
         process.world.threads.append(self)

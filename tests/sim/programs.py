@@ -6,7 +6,11 @@ import importlib
 import pkgutil
 import re
 
-PROGRAMS, SCRIPTS, LIBRARIES, REPLACED, PARTS = {}, [], {}, [], []
+PROGRAMS = {}
+SCRIPTS = []
+LIBRARIES = {}
+REPLACED = []
+PARTS = []
 
 
 class NotPlayed(BaseException):
@@ -18,7 +22,8 @@ class Exit(BaseException):
 
     def __init__(self, code, message=""):
         super().__init__(code, message)
-        self.code, self.message = code, message
+        self.code = code
+        self.message = message
 
 
 def program(*names):

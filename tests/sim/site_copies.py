@@ -58,9 +58,11 @@ class History:
     """All states of one guest, which fork where a copy goes on from older data. A state is named by its number."""
 
     def __init__(self, site, disks):
-        self.states, self.numbers = [State(disks, 0.0, -1)], {disks: 0}
-        self.last, self.counting = {site: 0}, site
-        """The state that each site has acknowledged last, and the site whose data count."""
+        self.states = [State(disks, 0.0, -1)]
+        self.numbers = {disks: 0}
+        # The state that each site has acknowledged last, and the site whose data count.
+        self.last = {site: 0}
+        self.counting = site
         self.lost_since = math.inf
         """The writes from this time on were stated as lost."""
         self.may_run_twice = False
@@ -90,7 +92,8 @@ class History:
         if lacking and lacking[-1].at < self.lost_since:
             more = "" if self.lost_since == math.inf else f", {self.lost_since - lacking[-1].at:.0f} s more than stated"
             return f"without {len(lacking)} writes at {self.counting}{more}"
-        self.counting, self.lost_since = site, math.inf if lacking else self.lost_since
+        self.counting = site
+        self.lost_since = math.inf if lacking else self.lost_since
         return ""
 
 
@@ -106,7 +109,8 @@ class Copies(Guests):
         return [each.node.site for each in invariants.find_qemus(self.world) if each.uuid == uuid and each.is_executing]
 
     def write(self, qemu):
-        history, site = self.histories[qemu.uuid], qemu.node.site
+        history = self.histories[qemu.uuid]
+        site = qemu.node.site
         if len(sites := self.find_sites(qemu.uuid)) > 1 and not (history.may_run_twice and len({*sites}) == len(sites)):
             raise Violation("no guest runs twice", f"{qemu.name} runs at {' and '.join(sites)}")
         if read_disks(qemu) != history.states[history.last[site]].disks:
@@ -120,9 +124,11 @@ class Copies(Guests):
 
     def booted(self, qemu):
         super().booted(qemu)
-        site, disks = qemu.node.site, read_disks(qemu)
+        site = qemu.node.site
+        disks = read_disks(qemu)
         history = self.histories.setdefault(qemu.uuid, History(site, disks))
-        number, boots = history.numbers.get(disks), f"{qemu.name} boots at {site}"
+        number = history.numbers.get(disks)
+        boots = f"{qemu.name} boots at {site}"
         if number is None or (not number and len(history.states) > 1):
             self.world.fail(Violation(ACKNOWLEDGED, f"{boots} on disks that it has never had"))
             return

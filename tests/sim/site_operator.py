@@ -21,7 +21,8 @@ MANUAL = Path(__file__).parents[2] / "docs/second-site.md"
 REPORTED = "a double run is reported within two minutes"
 PROTECTED = "each guest is protected again"
 
-BURNT_HOME, LOST_STANDBY = "the home has burnt, with its repository", "the standby site is lost while it has guests"
+BURNT_HOME = "the home has burnt, with its repository"
+LOST_STANDBY = "the standby site is lost while it has guests"
 
 TWICE_ALERTS = ("site-taken", "site-twice")
 
@@ -34,9 +35,11 @@ PLACE_OR_COMMAND = re.compile(
 @functools.cache
 def read_endings():
     """Return the ways of each row of "How it can end". A way is its commands, each with its site and its hosts."""
-    section, endings = MANUAL.read_text().partition("## How it can end")[2].partition("\n## ")[0], {}
+    section = MANUAL.read_text().partition("## How it can end")[2].partition("\n## ")[0]
+    endings = {}
     for what, text in re.findall(r"(?m)^\| (.*?) \| (.*) \|$", section)[2:]:
-        place, endings[what] = "", []
+        place = ""
+        endings[what] = []
         for way in NEXT_WAY.split(text):
             endings[what].append([])
             for named, line in PLACE_OR_COMMAND.findall(way):
@@ -52,7 +55,8 @@ def read_endings():
 def protected_guests():
     """web1 has a qcow2 and a raw disk, web2 has one; both run at home, and have a replica."""
     world = sites.empty_sites()
-    world.guests, world.watchers = Copies(world), [invariants.write_records]
+    world.guests = Copies(world)
+    world.watchers = [invariants.write_records]
     clusters.add_guest(world, "n1", "web1", "qcow2", "raw", fields="prefers=n1", devices=AGENT)
     clusters.add_guest(world, "n1", "web2", "qcow2", fields="prefers=n2", devices=AGENT)
     for node, line in (("n1", "backup run --all"), ("b1", "site pull")):
@@ -73,7 +77,9 @@ class Way:
     """One way of a row of the table, which is typed command by command."""
 
     def __init__(self, operator, what, number=0):
-        self.operator, self.number, self.left = operator, number, list(read_endings()[what][number])
+        self.operator = operator
+        self.number = number
+        self.left = list(read_endings()[what][number])
 
     def type(self, count=None, *, more="", guests=("web1",), time=""):
         """Type the next commands, or all that are left; each has to work."""
@@ -88,8 +94,11 @@ class Way:
 
 class Operator:
     def __init__(self, build=protected_guests):
-        self.world, self.lines, self.burnt = build(), [], None
-        self.histories, self._logged = self.world.guests.histories, {}
+        self.world = build()
+        self.lines = []
+        self.burnt = None
+        self.histories = self.world.guests.histories
+        self._logged = {}
         self.world.events.clear()
 
     def note(self, text):
@@ -118,7 +127,8 @@ class Operator:
 
     def list_alerts(self, uuid):
         """Return site and kind of each alert on a guest, by any of its names, since it may run twice."""
-        names, read = tuple(f"{name}: " for name in self.world.guests.by_uuid[uuid].names), self._logged[uuid]
+        names = tuple(f"{name}: " for name in self.world.guests.by_uuid[uuid].names)
+        read = self._logged[uuid]
         logs = ((node.site, entry) for node in self.world.nodes.values() for entry in node.log[read[node.name] :])
         named = ((site, fields) for site, (_at, _name, text, fields) in logs if any(name in text for name in names))
         return {(site, fields["ALERT_KIND"]) for site, fields in named if fields.get("ALERT_KIND") in TWICE_ALERTS}
@@ -134,7 +144,9 @@ class Operator:
 
     def type(self, site, line, *, node=None, on_step=None):
         """Run a command, answer its question, and judge it. ``on_step`` also gets the command, and is its fault."""
-        world, words, uuids = self.world, shlex.split(line), self.name_guests(site)
+        world = self.world
+        words = shlex.split(line)
+        uuids = self.name_guests(site)
         node = node or self.list_nodes(site)[0]
         named = {name: uuid for name, uuid in uuids.items() if name in words or "--all" in words}
         if "--lost" in words or "--override" in words:
@@ -142,8 +154,11 @@ class Operator:
         self.note(f"{node}# kvmha {line}")
         # There is no terminal to ask on.
         answer = ["--confirm", sites.OTHER[site]] * ("--lost" in words) + ["--confirm", site] * ("restore" in words)
-        command, place, read = world.start(node, "kvmha", *words, *answer), len(self.lines) - 1, 0
-        before, was_linked = {uuid: dict(each.last) for uuid, each in self.histories.items()}, self.is_linked()
+        command = world.start(node, "kvmha", *words, *answer)
+        place = len(self.lines) - 1
+        read = 0
+        before = {uuid: dict(each.last) for uuid, each in self.histories.items()}
+        was_linked = self.is_linked()
 
         def step(process, name):
             nonlocal read
@@ -195,7 +210,8 @@ class Operator:
 
     def _check_move(self, name, uuid, words, before):
         """Check a switch or a way back that has ended with 0 between two sites that hear each other."""
-        history, site = self.histories[uuid], STANDBY if words[1] == "switch" else HOME
+        history = self.histories[uuid]
+        site = STANDBY if words[1] == "switch" else HOME
         if site not in self.world.guests.find_sites(uuid) and not self.world.guests.failed_nodes:
             raise Violation("the command works", f"{name} does not run at {site}")
         self._let_count(name, uuid, site)
@@ -209,7 +225,8 @@ class Operator:
 
     def _check_dropped(self):
         for uuid, history in self.histories.items():
-            dropped, history.dropped = history.dropped, []
+            dropped = history.dropped
+            history.dropped = []
             for number in dropped if not self.burnt else ():
                 kept = [disks for site in NODES for backup, disks in self.read_backups(site) if backup.is_protected]
                 if history.states[number].disks not in kept:
@@ -263,7 +280,8 @@ class Operator:
 
     def check_reported(self):
         """Let two minutes pass in which the sites hear each other; the watch comes at the end of the first."""
-        world, find_sites = self.world, self.world.guests.find_sites
+        world = self.world
+        find_sites = self.world.guests.find_sites
         twice = {name: uuid for name, uuid in self.name_guests(STANDBY).items() if len(find_sites(uuid)) > 1}
         if not twice:
             return
@@ -274,7 +292,8 @@ class Operator:
         for name, uuid in twice.items():
             news = self.list_alerts(uuid)
             if len(find_sites(uuid)) < 2:
-                is_reported, told = bool(news), {}
+                is_reported = bool(news)
+                told = {}
             else:
                 told = {site: self.read_levels(site, "site") for site in NODES}
                 levels = {level for points in told.values() for level, _said in points}
@@ -288,7 +307,9 @@ class Operator:
     def check_protected(self, moved=()):
         """Let the timers work for a day. Then each guest runs once with the data that count, and both sites have its
         backup of that day; of those ``moved`` for good only the standby. Return where they run, by name."""
-        world, begun, places = self.world, self.world.wall_clock(), {}
+        world = self.world
+        begun = self.world.wall_clock()
+        places = {}
         self.note("a day passes")
         self.pass_time(DAY_S + 3600)
         self.run_timers("site watch", "backup run --due", "site pull --due", "site watch")
@@ -310,7 +331,9 @@ class Operator:
                 history.drop(STANDBY, history.last[HOME])
             elif HOME in history.last and history.list_lacking(history.last[HOME], history.last[site]):
                 history.dropped += [history.last[HOME]] * (name not in moved)
-            history.may_run_twice, history.lost_since, places[name] = False, math.inf, site
+            history.may_run_twice = False
+            history.lost_since = math.inf
+            places[name] = site
         self._check_dropped()
         for site in NODES:
             for level, said in reversed(self.read_levels(site, "site", "backup")):

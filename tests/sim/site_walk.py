@@ -14,7 +14,8 @@ from tests.sim.tools import images, restic
 from tests.sim.violation import Violation
 from tests.sim.walk import BaseWalk
 
-DARK, FIRE = "site without power", "site lost for good"
+DARK = "site without power"
+FIRE = "site lost for good"
 
 FAULTS = (*[None] * 13, KILL, KILL, KILL, ERROR, ERROR, LINE, LINE, LINE, POWER, DARK, FIRE)
 
@@ -32,10 +33,14 @@ def list_moves(remedies):
 
 class SiteWalk(BaseWalk):
     def __init__(self, seed, length=9):
-        self.seed, self.length, self.chance = seed, length, random.Random(f"sites {seed}")
+        self.seed = seed
+        self.length = length
+        self.chance = random.Random(f"sites {seed}")
         self.operator = Operator(self.chance.choice((protected_guests, one_guest_away, one_guest_away)))
-        self._locks, self._number = [], 2
-        self.world, self.lines = self.operator.world, self.operator.lines
+        self._locks = []
+        self._number = 2
+        self.world = self.operator.world
+        self.lines = self.operator.lines
         self._times = [self.world.wall_clock()]
         """Moments up to which the standby has pulled a backup of each guest."""
 
@@ -70,15 +75,20 @@ class SiteWalk(BaseWalk):
 
     def _type(self, site, line, *, most_changes=45):
         """Type a command on any node of a site, with a fault after some of the changes that follow, or without."""
-        world, nodes, kind = self.world, self.operator.list_nodes(site), self.chance.choice(FAULTS)
-        countdown, changes = self.chance.randrange(most_changes), world.changes
+        world = self.world
+        nodes = self.operator.list_nodes(site)
+        kind = self.chance.choice(FAULTS)
+        countdown = self.chance.randrange(most_changes)
+        changes = world.changes
 
         def on_step(command, process, name):
             nonlocal kind, countdown, changes
-            countdown, changes = countdown - (world.changes != changes), world.changes
+            countdown = countdown - (world.changes != changes)
+            changes = world.changes
             if not kind or countdown > 0 or (kind in (KILL, ERROR) and process.origin is not command):
                 return False
-            fault, kind = kind, None
+            fault = kind
+            kind = None
             self.operator.note(f"    at {process.node.name}: {name[:70]}: {fault}")
             driver.tried[fault] += 1
             if fault in (DARK, FIRE):
@@ -102,7 +112,8 @@ class SiteWalk(BaseWalk):
         return bool(guest and self._type(STANDBY, f"site switch {guest}{self._choose_point()}"))
 
     def _go_back(self):
-        guest, keep = self._choose_guest(STANDBY, STANDBY), self.chance.choice(("", "", "home", "standby"))
+        guest = self._choose_guest(STANDBY, STANDBY)
+        keep = self.chance.choice(("", "", "home", "standby"))
         return bool(guest and self._type(STANDBY, f"site back {guest}{f' --keep {keep}' * bool(keep)}"))
 
     def _declare_lost(self, site):
@@ -127,7 +138,8 @@ class SiteWalk(BaseWalk):
 
     def _start_by_hand(self):
         """The link breaks just before the last request of a way back, or while the home follows it."""
-        guest, is_sent = self._choose_guest(STANDBY, STANDBY), self.chance.random() < 0.5
+        guest = self._choose_guest(STANDBY, STANDBY)
+        is_sent = self.chance.random() < 0.5
         if not guest or not self.operator.is_linked():
             return False
 
@@ -143,11 +155,13 @@ class SiteWalk(BaseWalk):
 
     def _rename(self):
         """Blue and green: a guest gets a new name, and the other one its old name; or they swap them."""
-        operator, guests = self.operator, self.operator.name_guests(HOME)
+        operator = self.operator
+        guests = self.operator.name_guests(HOME)
         if not guests or any(self.world.guests.find_sites(uuid) != [HOME] for uuid in guests.values()):
             return False
         self._number += 1
-        (first, second), new = self.chance.sample(sorted(guests), 2), f"web{self._number}"
+        (first, second) = self.chance.sample(sorted(guests), 2)
+        new = f"web{self._number}"
         names = {name: name for name in guests}
         for name in guests:
             operator.type(HOME, f"guest stop {name}")
@@ -225,7 +239,8 @@ class SiteWalk(BaseWalk):
 
     def _bring_back(self):
         """End the locks, mend the link, and switch on what is not lost for good."""
-        world, operator = self.world, self.operator
+        world = self.world
+        operator = self.operator
         if self._locks or any(not node.is_up and node.site != operator.burnt for node in world.nodes.values()):
             operator.note("no lock is left, and the power is back")
         for repository, lock in self._locks:
@@ -238,7 +253,8 @@ class SiteWalk(BaseWalk):
 
     def _end_faults(self):
         """Do what the manual and the messages say, and check what must hold then."""
-        world, operator = self.world, self.operator
+        world = self.world
+        operator = self.operator
         operator.note("the faults end")
         self._bring_back()
         if operator.burnt == HOME:

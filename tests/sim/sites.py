@@ -26,7 +26,8 @@ from tests.sim.tools import images, timers
 from tests.sim.violation import Violation
 from tests.sim.world import World
 
-HOME, STANDBY = "demo", "lyon"
+HOME = "demo"
+STANDBY = "lyon"
 
 OTHER = {HOME: STANDBY, STANDBY: HOME}
 NODES = {HOME: ["n1", "n2"], STANDBY: ["b1", "b2"]}
@@ -43,8 +44,9 @@ SECTIONS = {
     STANDBY: f"site: {{of: demo, hosts: [n1, n2], repository: 'sftp:reader@nas-a:{FOLDERS[HOME]}/repository'}}\n",
 }
 
-STRAY_AT, STRAY = 13 << 20, b"record 0 of nobody"
-"""No guest writes there."""
+# No guest writes there.
+STRAY_AT = 13 << 20
+STRAY = b"record 0 of nobody"
 
 
 class LastPulled(UserDict):
@@ -111,7 +113,8 @@ def find_replica_disks(world, guest):
 
 def read_replica_disks(world, guest):
     """Return the guest's own records in them, by target."""
-    server, paths = world.nodes[SERVERS[STANDBY]], find_replica_disks(world, guest)
+    server = world.nodes[SERVERS[STANDBY]]
+    paths = find_replica_disks(world, guest)
     return {target: own_records(images.read_records(server, path, "qcow2") or {}) for target, path in paths.items()}
 
 
@@ -157,7 +160,8 @@ class Messages:
     """What the sites have said, or have tried to say; a part of the world. Any of it may arrive again."""
 
     def __init__(self, _world):
-        self.requests, self.answers = {}, {}
+        self.requests = {}
+        self.answers = {}
 
 
 def _note_request(link, question, fields, format_request=Link._format):
@@ -241,7 +245,8 @@ def give_power(world, site):
 
 def rebuild(world, site):
     """Put new hosts and an empty file server in the place of a site's. A home is set up as the backups describe it."""
-    names, text = [*NODES[site], SERVERS[site]], world.nodes[NODES[site][0]].files.read("/root/cluster.yaml").decode()
+    names = [*NODES[site], SERVERS[site]]
+    text = world.nodes[NODES[site][0]].files.read("/root/cluster.yaml").decode()
     for name in names:
         world.add_node(name, world.nodes[name].addresses).site = site
     world.nodes[SERVERS[site]].power_on()

@@ -41,7 +41,8 @@ def soak(minutes, first_seed, kinds=KINDS):
 
 def count_ends(minutes, first_seed, kinds, interrupts):
     walks = (KINDS[kind](seed) for seed in itertools.count(first_seed) for kind in kinds)
-    until, ends = time.monotonic() + 60 * minutes, Counter()
+    until = time.monotonic() + 60 * minutes
+    ends = Counter()
     while not ends or time.monotonic() < until:
         walk = next(walks)
         try:

@@ -23,7 +23,8 @@ BARE = """\
 
 DISK = clusters.DISK.format(image_format="raw", path=f"{clusters.SHARED}/gw.raw", target="vda")
 
-TWO_CARDS, SECOND_CARD = BARE.format(DISK + CARD.format(1) + CARD.format(2)), BARE.format(DISK + CARD.format(2))
+TWO_CARDS = BARE.format(DISK + CARD.format(1) + CARD.format(2))
+SECOND_CARD = BARE.format(DISK + CARD.format(2))
 
 APPLY = "cluster apply /root/cluster.yaml"
 
@@ -146,7 +147,9 @@ def test_the_same_file_again_changes_nothing(line):
 
 def test_the_watch_records_what_a_guest_runs_with_and_that_is_no_change():
     world = of_older_release(HOT_PLUGGED)
-    before, process, running = stored(world), qemu(world).process.pid, slots(qemu(world).definition)
+    before = stored(world)
+    process = qemu(world).process.pid
+    running = slots(qemu(world).definition)
     assert "gw: its definition now has the addresses" in watch(world)
     assert slots(parse_tree(stored(world).xml)) == running
     assert stored(world).replace(xml=before.xml) == before
@@ -183,7 +186,8 @@ def test_the_first_change_of_a_guest_without_addresses_moves_nothing(is_stopped)
 
 def test_an_unchanged_description_differs_neither_before_nor_after_the_watch_and_its_changes_still_count():
     world = of_older_release()
-    process, running = qemu(world).process.pid, slots(qemu(world).definition)
+    process = qemu(world).process.pid
+    running = slots(qemu(world).definition)
     for _ in ("before", "after"):
         before = stored(world)
         assert "gw" not in run(world, APPLY)

@@ -99,7 +99,9 @@ def test_guests_come_after_fence_devices_that_run_and_placement_never_counts_wha
 
 
 def test_by_ssh_a_node_s_key_becomes_that_of_all_and_shows_in_no_argument(monkeypatch):
-    world, calls, run = described_hosts(), [], NodeHost.run
+    world = described_hosts()
+    calls = []
+    run = NodeHost.run
 
     def noted(host, *argv, **options):
         calls.append((" ".join(argv), options["timeout"]))

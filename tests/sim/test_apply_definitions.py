@@ -58,7 +58,8 @@ def edit(world, old, new):
 
 def test_a_definition_comes_with_its_guest_and_follows_its_file_unless_it_was_edited():
     world = with_definition()
-    definition, resource = stored(world)["db1"], live(world).records.resource("db1")
+    definition = stored(world)["db1"]
+    resource = live(world).records.resource("db1")
     assert (definition.passwords, definition.revision, definition.changed_on) == ({"vnc": "Sesam"}, 1, "n1")
     assert (resource.params["domain"], resource.params["definition"]) == ("db1", "cluster")
     assert resource.utilization == {"hv_memory": "256", "cpu": "2"}
@@ -133,7 +134,8 @@ def test_a_definition_whose_files_or_secrets_a_node_lacks_needs_override():
         world, APPLY, rc=2
     )
     put(world, devices=disk(LOCAL_DISK))
-    message, told = f"db1: n1 has no file {LOCAL_DISK}\n", unchanged(world, APPLY, rc=2)
+    message = f"db1: n1 has no file {LOCAL_DISK}\n"
+    told = unchanged(world, APPLY, rc=2)
     assert message in told
     assert told.endswith("\n--override applies it anyway\nnothing was changed\n")
     assert f"would be refused: {message}" in unchanged(world, f"{APPLY} --dry-run", rc=1)
@@ -142,7 +144,8 @@ def test_a_definition_whose_files_or_secrets_a_node_lacks_needs_override():
 
 
 def test_a_storage_that_hangs_is_named_and_not_waited_for(monkeypatch):
-    world, walk = applied(), Files._walk
+    world = applied()
+    walk = Files._walk
 
     def hanging(files, path, follow=True):
         if path == LOCAL_DISK:

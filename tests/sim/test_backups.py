@@ -25,7 +25,8 @@ def open_disks(world, guest):
 
 def kill_at(world, line, words, count):
     """Kill a command on n2 before its step with these words comes for the n-th time; tell whether it came so far."""
-    command, seen = world.start("n2", "kvmha", *line.split()), []
+    command = world.start("n2", "kvmha", *line.split())
+    seen = []
 
     def on_step(process, name):
         if process.origin is command and any(word in name for word in words):
@@ -62,7 +63,8 @@ def test_a_disk_grows_although_a_failover_has_broken_the_bitmap_of_its_backup(ta
 
 
 def test_a_restore_writes_nothing_if_only_its_own_node_may_have_the_note_that_keeps_the_guest_stopped():
-    world, steps = backups.stopped_with_backup(), []
+    world = backups.stopped_with_backup()
+    steps = []
     with held(world, backups.RESTORE.line, "cibadmin --patch") as restore:
         faults.inject(world, faults.CUT, world.nodes["n1"], restore.command)
         world.on_step = lambda _process, name: steps.append(name)

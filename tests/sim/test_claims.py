@@ -17,7 +17,9 @@ from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.verbs import power, updates
 from tests.sim.verbs.disks import is_in_pool, stopped_guest
 
-MOVE, COPY, GROW = "disk move web1 vda one", "qemu-img convert", "disk grow web1 vdb 32M"
+MOVE = "disk move web1 vda one"
+COPY = "qemu-img convert"
+GROW = "disk grow web1 vdb 32M"
 
 MIGRATE = "migrate db1 n3"
 
@@ -48,7 +50,8 @@ def test_a_second_command_is_refused_with_the_name_of_the_first(node):
 
 @pytest.mark.parametrize("first", ["n1", "n2"])
 def test_of_two_commands_that_claim_at_the_same_moment_one_goes_on(first):
-    world, second = without_ssh(clusters.three_nodes()), {"n1": "n2", "n2": "n1"}[first]
+    world = without_ssh(clusters.three_nodes())
+    second = {"n1": "n2", "n2": "n1"}[first]
     with held(world, MIGRATE, "kvmha-claims --update", node=first) as migration:
         other = world.start(second, "kvmha", "migrate", "db1", "n1")
         world.wait_until(lambda: world.nodes[second].files.find(claims.FILE), 1.0)
@@ -57,7 +60,8 @@ def test_of_two_commands_that_claim_at_the_same_moment_one_goes_on(first):
 
 
 def test_two_commands_that_see_each_other_do_not_both_give_way():
-    world, waiting = without_ssh(clusters.three_nodes()), []
+    world = without_ssh(clusters.three_nodes())
+    waiting = []
 
     def meet(process, name):
         for words in ("--update", "--query"):
@@ -92,7 +96,8 @@ def test_a_command_that_the_guests_node_carries_out_has_its_user(verb):
 
 
 def test_each_command_leaves_another_mark_on_all_nodes():
-    world, marks = stopped_guest(), set()
+    world = stopped_guest()
+    marks = set()
     for _ in range(3):
         marks.add(world.run("n2", "attrd_updater", "--query", "--all", "--name", claims.ATTRIBUTE).out)
         world.kvmha("n1", "disk grow web1 vda 1M", rc=2)
@@ -195,7 +200,8 @@ def test_tasks_are_those_of_all_nodes_with_the_running_ones_first():
         world.sleep(1)
         world.kvmha("n3", GROW, rc=2)
         world.kvmha("n3", "disk grow db1 vda 64M --dry-run", rc=0)
-        running, refused = ("disk move", "n1", "running"), ("disk grow", "n3", "refused")
+        running = ("disk move", "n1", "running")
+        refused = ("disk grow", "n3", "refused")
         assert list_tasks(world, options="--limit 2") == [running, refused, ("disk grow", "n2", "done")]
         assert list_tasks(world, options="--guest web1 --limit 1") == [running, refused]
         assert list_tasks(without_ssh(world), options="--limit 1", rc=1) == [running, refused]

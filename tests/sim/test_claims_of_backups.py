@@ -46,7 +46,8 @@ def test_a_backup_is_not_removed_under_its_restore():
 def test_the_timers_come_back_to_a_claimed_guest_without_an_alert_or_a_task():
     world = backups.with_backup()
     world.skip_time(3 * backups.DAY_S)
-    before, alerts = read_backups(world, "db1"), list_alerts(world)
+    before = read_backups(world, "db1")
+    alerts = list_alerts(world)
     with held(world, "disk grow db1 vda 32M", "libvirt on n2"):
         tasks = list_tasks(world, options="--guest db1")
         assert "disk grow by root on n1" in world.kvmha("n2", "backup run --due", rc=0).err

@@ -34,7 +34,8 @@ def test_copies_outlive_a_configuration_that_has_lost_their_records():
 
 
 def test_an_installation_removes_no_image_of_its_user():
-    world, name = with_image(), "new1-installer.iso"
+    world = with_image()
+    name = "new1-installer.iso"
     world.kvmha("n1", f"image add - --name {name}", given=OTHER.decode(), rc=0)
     world.nodes["n1"].files.put("/srv/other.iso", CONTENT)
     assert f"another image {name}" in type_lines(world, f"{CREATE} iso=/srv/other.iso --no-wait", rc=2)
@@ -58,7 +59,8 @@ def test_the_service_check_restarts_no_installer():
 
 
 def test_another_password_is_reported_and_not_set():
-    world, line = with_files(), f"{CREATE} image={IMAGE} password-file=/root/password"
+    world = with_files()
+    line = f"{CREATE} image={IMAGE} password-file=/root/password"
     world.guests.allow("new1", END)
     world.nodes["n1"].files.put("/root/password", "first\n")
     type_lines(world, line)
@@ -111,7 +113,8 @@ def list_ports(world, name):
 
 
 def test_a_new_guest_gets_its_vlan_unless_a_node_cannot_make_it(with_vlans):
-    world, line = with_vlans, f"{CREATE.replace('=none', '=br0,vlan=20')} iso={NAME} --no-wait --stopped"
+    world = with_vlans
+    line = f"{CREATE.replace('=none', '=br0,vlan=20')} iso={NAME} --no-wait --stopped"
     world.kvmha("n1", f"image add - --name {NAME}", given=CONTENT.decode(), rc=0)
     world.nodes["n3"].files.put(hook.PATH, "", 0o755)
     assert "VLAN 20 on n3: its kvmha does not make the bridges of VLANs" in type_lines(world, line, rc=2)
@@ -120,8 +123,10 @@ def test_a_new_guest_gets_its_vlan_unless_a_node_cannot_make_it(with_vlans):
 
 
 def test_an_import_keeps_its_tag_on_a_linux_bridge(with_vlans):
-    world, path = with_vlans, "/root/backup/qemu-server.conf"
-    files, card = world.nodes["n1"].files, "net0: virtio=52:54:00:00:00:09,bridge=br0,tag=20"
+    world = with_vlans
+    path = "/root/backup/qemu-server.conf"
+    files = world.nodes["n1"].files
+    card = "net0: virtio=52:54:00:00:00:09,bridge=br0,tag=20"
     conf = files.read(path).decode()
     files.put(path, f"{conf}{card},trunks=30\n")
     assert "net0: libvirt cannot give it its VLANs on br0" in type_lines(world, IMPORT, rc=2)

@@ -67,7 +67,9 @@ def test_the_plan_touches_nothing_and_names_the_disk_or_what_forbids_its_copy():
 def test_the_disk_is_there_and_the_own_one_has_another_name_before_the_guest_may_start():
     world = stoppable()
     own = world.nodes["n1"].files.get(LOCAL_DISK)
-    own.mode, own.uid, own.gid = 0o600, 64055, 104
+    own.mode = 0o600
+    own.uid = 64055
+    own.gid = 104
     with held(world, COPY, *SET_ASIDE) as copy:
         assert list_files(world) == [[f"{NAME}.moved-to-n3"], [NAME]]
         there = world.nodes["n3"].files.get(LOCAL_DISK)

@@ -18,7 +18,8 @@ from tests.sim.tools.qemu import Habits
 from tests.sim.verbs import drills
 from tests.sim.verbs.backups import with_backup
 
-OF_N2, OF_ALL = "--node n2 --destructive --confirm n2", "--destructive --confirm demo"
+OF_N2 = "--node n2 --destructive --confirm n2"
+OF_ALL = "--destructive --confirm demo"
 
 DRILLS = {
     "reset": (OF_N2, ["db1"]),
@@ -33,7 +34,8 @@ DRILLS = {
 
 
 def start(name):
-    world, (options, guests) = with_backup(), DRILLS[name]
+    world = with_backup()
+    (options, guests) = DRILLS[name]
     world.events.clear()
     for guest in guests:
         world.guests.allow(guest, END)

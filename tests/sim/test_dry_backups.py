@@ -24,7 +24,8 @@ CHANGES = (
 @pytest.mark.parametrize("is_stopped", [False, True], ids=["running", "stopped"])
 @pytest.mark.parametrize("build", [clusters.three_nodes, on_drbd], ids=["folder", "drbd"])
 def test_a_dry_run_changes_nothing_and_the_backup_follows(build, is_stopped):
-    world, steps = build(), []
+    world = build()
+    steps = []
     guest = json.loads(world.kvmha("n1", "guest list --json", rc=0).out)["guests"][0]["name"]
     if is_stopped:
         world.guests.allow(guest, STOP)

@@ -26,7 +26,8 @@ def find_named(world, rule):
 
 
 def test_an_emulated_guest_is_named_when_it_is_made_and_by_the_check(monkeypatch):
-    world, line = with_files(), f"guest create new1 {NEW} disk=16M pool=one image={IMAGE}"
+    world = with_files()
+    line = f"guest create new1 {NEW} disk=16M pool=one image={IMAGE}"
     assert "emulated" not in world.kvmha("n1", f"{line} --dry-run", rc=0).err
     assert find_named(world, "no-kvm") == find_named(world, "emulated-guest") == []
     world.nodes["n1"].files.remove("/dev/kvm")
@@ -45,7 +46,8 @@ def test_an_emulated_guest_is_named_when_it_is_made_and_by_the_check(monkeypatch
 def test_an_imported_windows_gets_what_all_its_nodes_offer(monkeypatch, fields, lacking):
     offer_on_n3(monkeypatch, WHOLE.replace(hyperv=tuple(set(hyperv.FEATURES) - {"synic"})))
     world = to_import()
-    files, path = world.nodes["n1"].files, "/root/backup/qemu-server.conf"
+    files = world.nodes["n1"].files
+    path = "/root/backup/qemu-server.conf"
     files.put(path, files.read(path) + b"ostype: win11\n")
     done = world.kvmha("n1", f"{IMPORT} {fields}", rc=0)
     assert done.err.count("old1: without Hyper-V's synic, stimer, which n3 does not offer") == bool(lacking)

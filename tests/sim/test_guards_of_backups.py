@@ -49,7 +49,8 @@ def test_no_restore_while_a_node_cannot_say_whether_it_runs_the_guest():
 
 def test_a_snapshot_is_not_restored_to_disks_that_the_guest_has_left_meanwhile():
     world = stopped_with_backup()
-    old, other = find_disks(world, "db1")["vdb"].path, f"{clusters.SHARED}/repaired.qcow2"
+    old = find_disks(world, "db1")["vdb"].path
+    other = f"{clusters.SHARED}/repaired.qcow2"
 
     def use_other(root):
         """As a node does that knows of no claim."""

@@ -22,7 +22,8 @@ from tests.sim.verbs.disks import (
     unused_disk,
 )
 
-DISK_OF_DB1, DISK_OF_WEB1 = f"{clusters.SHARED}/db1-vda.qcow2", f"{clusters.SHARED}/web1-vda.qcow2"
+DISK_OF_DB1 = f"{clusters.SHARED}/db1-vda.qcow2"
+DISK_OF_WEB1 = f"{clusters.SHARED}/web1-vda.qcow2"
 
 
 def find_qemu(world, name):
@@ -78,7 +79,8 @@ def test_a_guest_that_its_agent_has_resumed_stays_on_its_disk():
 
 
 def test_a_disk_that_has_taken_the_place_of_the_copied_one_stays():
-    world, other = stopped_guest(), f"{clusters.SHARED}/repaired.qcow2"
+    world = stopped_guest()
+    other = f"{clusters.SHARED}/repaired.qcow2"
     files = world.nodes["n1"].files
     with held(world, "disk move web1 vda one", "qemu-img convert", "cibadmin --query") as move:
         assert world.run("n1", "qemu-img", "convert", "-f", "qcow2", "-O", "qcow2", DISK_OF_WEB1, other).rc == 0

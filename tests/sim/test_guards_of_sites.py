@@ -47,7 +47,8 @@ def test_a_switch_does_not_start_a_guest_whose_pull_has_brought_an_older_backup(
 def test_a_switch_does_not_stop_another_guest_that_has_the_name_of_the_replica():
     world = replicated()
     world.guests.allow("web1", STOP)
-    files, uuid = world.nodes["n1"].files, read_replica(world).uuid
+    files = world.nodes["n1"].files
+    uuid = read_replica(world).uuid
     expect(world, "n1", "guest remove web1")
     files.put("/root/web1.xml", files.read("/root/web1.xml").decode().replace(uuid, f"{uuid[:-1]}2"))
     expect(world, "n1", "guest add /root/web1.xml")
@@ -77,7 +78,8 @@ def test_a_guest_that_the_standby_has_taken_is_not_pulled():
 def test_a_replica_stays_if_the_home_has_lost_its_newest_backup():
     world = replicated()
     expect(world, "b1", "site pull")
-    before, (newest, _records) = read_replica(world), sites.read_backups(world, HOME)[-1]
+    before = read_replica(world)
+    (newest, _records) = sites.read_backups(world, HOME)[-1]
     expect(world, "n1", f"backup remove web1 {newest.id} --confirm web1")
     done = world.kvmha("b1", "site pull", rc=1)
     assert "older than the site replica, so the replica is not changed" in done.out + done.err
@@ -86,7 +88,8 @@ def test_a_replica_stays_if_the_home_has_lost_its_newest_backup():
 
 def test_a_pull_does_not_write_to_a_disk_of_a_replica_that_a_guest_was_given():
     world = replicated()
-    path, node = find_replica_disk(world), world.nodes["b1"]
+    path = find_replica_disk(world)
+    node = world.nodes["b1"]
     disk = clusters.DISK.format(image_format="qcow2", path=path, target="vda")
     uuid = "00000000-0000-4000-8000-000000000002"
     node.files.put("/root/look.xml", clusters.DOMAIN.format(name="look", uuid=uuid, disks=disk))

@@ -44,11 +44,9 @@ def describe_guests(world):
 
 
 def test_a_guest_comes_in_one_transaction_and_goes_with_its_definition_in_a_file():
-    world, line, path = (
-        with_password(),
-        f"guest add {FILE} prefers=n3 recovery_limit=450",
-        "/var/lib/kvmha/guests/new1.xml",
-    )
+    world = with_password()
+    line = f"guest add {FILE} prefers=n3 recovery_limit=450"
+    path = "/var/lib/kvmha/guests/new1.xml"
     parts = record(
         world, lambda w: ("new1" in read_stored(w), bool(read_cib(w).resource("new1")), "new1" in describe_guests(w))
     )
@@ -60,7 +58,8 @@ def test_a_guest_comes_in_one_transaction_and_goes_with_its_definition_in_a_file
     assert (describe_guests(world)["new1"].recovery_limit, describe_guests(world)["new1"].memory) == (450, None)
 
     world.guests.allow("new1", STOP)
-    files, disk = world.nodes["n1"].files, f"{clusters.SHARED}/new1."
+    files = world.nodes["n1"].files
+    disk = f"{clusters.SHARED}/new1."
     files.put(f"{disk}snapshot", files.get(f"{disk}qcow2"))
     with held(world, "guest remove new1", PATCH, "crm_resource --wait") as removal:
         # As the stop of a guest does whose disk has moved.
@@ -88,7 +87,8 @@ def in_libvirt():
 
 def test_a_running_domain_is_taken_over_and_libvirt_forgets_it_unless_it_has_another_definition():
     world = in_libvirt()
-    files, qemu = world.nodes["n1"].files, find_qemu(world, "new1")
+    files = world.nodes["n1"].files
+    qemu = find_qemu(world, "new1")
     assert "libvirt on n1 would drop" in world.kvmha("n1", "guest add new1 --dry-run", rc=0).out
     assert run_both(world, "guest add new1")["node"] == "n1"
     assert read_stored(world)["new1"].passwords == {"vnc": "secret1"}
@@ -121,7 +121,8 @@ def test_a_restart_during_the_takeover_of_a_domain_is_told():
 
 
 def test_the_definition_moves_into_the_cluster_and_back_to_files_while_the_guest_runs():
-    world, back = from_files(), "guest add db1 --config /etc/kvmha/other.xml"
+    world = from_files()
+    back = "guest add db1 --config /etc/kvmha/other.xml"
     qemu = find_qemu(world, "db1")
     assert world.kvmha("n1", f"guest add db1 --config {CONFIG}", rc=0).out == "db1: unchanged\n"
     assert "--config: the cluster does not keep the definition of db1" in world.kvmha("n1", back, rc=2).err

@@ -55,7 +55,9 @@ def read_kept(world):
 
 
 def test_a_definition_is_set_edited_and_taken_back_and_keeps_its_password():
-    world, password, mine = with_new1(), {"vnc": "secret1"}, "/var/lib/kvmha/guests/new1.mine.xml"
+    world = with_new1()
+    password = {"vnc": "secret1"}
+    mine = "/var/lib/kvmha/guests/new1.mine.xml"
     files = world.nodes["n1"].files
     out = world.kvmha("n1", "guest set new1 memory=2048", rc=0).out
     assert out.startswith("new1: changed, revision 2\n")
@@ -77,7 +79,9 @@ def test_a_definition_is_set_edited_and_taken_back_and_keeps_its_password():
 
 
 def test_set_parses_the_cib_at_most_five_times(monkeypatch):
-    world, parse, parsed = with_new1(), cib.parse_tree, []
+    world = with_new1()
+    parse = cib.parse_tree
+    parsed = []
     # An earlier command of this process must not have parsed it already.
     edit_cib(world, lambda root: own_properties.write(root, "unseen", {"unseen": "yet"}))
     world.settle()
@@ -88,7 +92,8 @@ def test_set_parses_the_cib_at_most_five_times(monkeypatch):
 
 
 def test_the_cluster_counts_memory_before_the_guest_has_it_and_the_same_command_plugs_in_what_is_stored():
-    world, line = created(), "guest set new1 memory=2 GiB vcpu=2"
+    world = created()
+    line = "guest set new1 memory=2 GiB vcpu=2"
     qemu = find_qemu(world, "new1")
     sizes = record(
         world,
@@ -104,7 +109,8 @@ def test_the_cluster_counts_memory_before_the_guest_has_it_and_the_same_command_
 
 
 def test_what_virsh_changed_is_taken_from_where_the_guest_runs_and_a_later_change_is_not_dropped():
-    world, defined = with_new1(), "/etc/libvirt/qemu/new1.xml"
+    world = with_new1()
+    defined = "/etc/libvirt/qemu/new1.xml"
 
     def define(node, mib):
         rewrite(world, ">1024<", f">{mib}<", node)
@@ -125,7 +131,8 @@ def test_definitions_that_are_damaged_or_gone_are_taken_back_and_the_others_stay
     world = stopped_db1()
     # The invariants need the definitions.
     world.watchers = []
-    good, qemu = read_stored(world), find_qemu(world, "web1")
+    good = read_stored(world)
+    qemu = find_qemu(world, "web1")
     edit_cib(world, lambda root: root.find(".//nvpair[@name='kvmha-guests']").set("value", "damaged"))
     assert world.kvmha("n1", "guest undo --all", rc=0).out == "taken back: db1, web1\n"
     assert read_stored(world) == good
@@ -142,7 +149,8 @@ def test_definitions_that_are_damaged_or_gone_are_taken_back_and_the_others_stay
 class Copies:
     """The backups and snapshots, which are out of reach at first."""
 
-    followed, is_away = (), True
+    followed = ()
+    is_away = True
 
     def find_objections(self, _old, _new):
         return []
@@ -154,7 +162,9 @@ class Copies:
 
 
 def test_all_that_the_cluster_has_of_a_guest_follows_its_new_name_in_one_transaction(monkeypatch):
-    world, copies, line = with_password(), Copies(), f"guest add {FILE} prefers=n2 --stopped"
+    world = with_password()
+    copies = Copies()
+    line = f"guest add {FILE} prefers=n2 --stopped"
     monkeypatch.setattr(renamed_guest, "StoredCopies", lambda _host: copies)
     world.kvmha("n1", line, rc=0)
     assert world.kvmha("n1", line, rc=0).out.endswith("new1: unchanged, stopped\n")
@@ -167,7 +177,8 @@ def test_all_that_the_cluster_has_of_a_guest_follows_its_new_name_in_one_transac
     edit_cib(world, add_records)
     version = int(find_root(world).get("epoch"))
     world.kvmha("n1", "guest rename new1 shop", rc=1)
-    live, kept = read_cib(world), read_stored(world)["shop"]
+    live = read_cib(world)
+    kept = read_stored(world)["shop"]
     assert int(find_root(world).get("epoch")) == version + 1
     assert own_properties.read(live, "kvmha-backups") == {"kvmha-backup-shop": "b", "kvmha-proof-shop": "p"}
     assert own_properties.read(live, "kvmha-firmware") == {"kvmha-firmware-shop": "f"}
@@ -186,7 +197,8 @@ def test_all_that_the_cluster_has_of_a_guest_follows_its_new_name_in_one_transac
 
 
 def test_the_disk_of_a_pool_follows_a_renaming_and_has_its_seven_days_while_its_guest_is_removed():
-    world, path = created(), "/var/lib/kvmha/guests/shop.xml"
+    world = created()
+    path = "/var/lib/kvmha/guests/shop.xml"
     world.guests.allow("new1", STOP)
 
     def describe(world):
@@ -208,7 +220,8 @@ def test_a_guest_of_a_file_keeps_the_file_and_its_domain_whatever_an_interrupted
     world.guests.allow("db1", STOP)
     world.kvmha("n1", "guest stop db1", rc=0)
     assert "shop: its domain in libvirt keeps its name" in world.kvmha("n1", "guest rename db1 shop", rc=0).out
-    stored, left = read_stored(world), read_stored(with_files())["db1"]
+    stored = read_stored(world)
+    left = read_stored(with_files())["db1"]
     edit_cib(world, lambda root: guest_definitions.write(root, {**stored, "shop": left}))
     assert f"shop: removed; its definition is in {CONFIG}" in world.kvmha("n1", "guest remove shop", rc=0).out
     assert (read_stored(world), world.nodes["n1"].files.find("/var/lib/kvmha/guests/shop.xml")) == (stored, None)

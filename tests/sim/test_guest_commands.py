@@ -20,7 +20,9 @@ COPY = "qemu-img: copy"
 )
 @pytest.mark.parametrize(("meanwhile", "count"), [("guest list", 1), ("guest set web1 priority=7", 2)])
 def test_a_new_guest_is_admitted_again_only_if_the_cluster_has_changed(monkeypatch, build, line, meanwhile, count):
-    world, subjects, judge = build(), [], room_check.find_objections
+    world = build()
+    subjects = []
+    judge = room_check.find_objections
     monkeypatch.setattr(room_check, "find_objections", lambda *args: subjects.append(args[1].subject) or judge(*args))
     with held(world, line, COPY) as command:
         world.kvmha("n2", meanwhile, rc=0)
@@ -28,7 +30,8 @@ def test_a_new_guest_is_admitted_again_only_if_the_cluster_has_changed(monkeypat
 
 
 def test_a_guest_that_is_being_made_is_nobody_elses_and_not_called_unfinished():
-    world, line = with_files(), f"guest create new1 {NEW} disk={clusters.SHARED}/own.qcow2 image={IMAGE}"
+    world = with_files()
+    line = f"guest create new1 {NEW} disk={clusters.SHARED}/own.qcow2 image={IMAGE}"
     with held(world, line, COPY) as command:
         assert "never finished" not in world.kvmha("n1", "guest list", rc=0).err
         for node, other in (("n2", line), ("n1", "guest add /root/new1.xml"), ("n1", "guest remove new1")):

@@ -26,7 +26,9 @@ from tests.sim.verbs.guests import (
     with_files,
 )
 
-DISK, ISO, SEEDS = f"{clusters.SHARED}/own.qcow2", "/var/lib/libvirt/images/installer.iso", "/run/kvmha/first-boot"
+DISK = f"{clusters.SHARED}/own.qcow2"
+ISO = "/var/lib/libvirt/images/installer.iso"
+SEEDS = "/run/kvmha/first-boot"
 
 CREATE = f"guest create new1 {NEW} disk={DISK}"
 
@@ -48,7 +50,8 @@ def list_disks(definition):
 
 
 def test_an_image_that_needs_no_seed_replaces_an_old_disk_and_is_started_by_the_cluster():
-    world, earlier = with_files(), "/var/lib/kvmha/guests/new1.xml"
+    world = with_files()
+    earlier = "/var/lib/kvmha/guests/new1.xml"
     node = world.nodes["n1"]
     node.files.put(earlier, "of a removed guest")
     images.create(node, DISK, "qcow2", 8 * MIB).write(MIB, b"old")
@@ -80,7 +83,8 @@ def test_the_seed_is_there_for_the_first_boot_only():
 
 
 def test_an_installer_that_cannot_be_copied_boots_here_once_and_is_not_lost_with_the_quorum():
-    world, path = clusters.empty_nodes(), "/var/lib/kvmha/guests/new1.new.xml"
+    world = clusters.empty_nodes()
+    path = "/var/lib/kvmha/guests/new1.new.xml"
     node = world.nodes["n1"]
     node.files.put(ISO, bytes(32769) + b"CD001")
     world.nodes["n3"].files.get("/var/lib").volume.free = 1 << 30

@@ -65,7 +65,8 @@ def test_start_ends_the_stop_of_a_killed_removal_and_a_stop_outlasts_a_restore()
 
 
 def test_a_guest_that_does_not_start_is_a_failure_with_its_reason_and_is_tried_again_after_a_change():
-    world, starts = with_password(), []
+    world = with_password()
+    starts = []
     world.guests.allow("new1", STOP)
 
     def fail_start(process, name):
@@ -98,7 +99,8 @@ def test_no_power_is_cut_while_the_cluster_still_watches_the_guest_and_no_ban_ou
     world.sleep(5)
     monkeypatch.setattr(power, "START_TIMEOUT_S", 100.0)
     monkeypatch.setattr(power.GuestPower, "_read_timeout_s", lambda *_args: 0.0)
-    qemu, bans = find_qemu(world, "db1"), {}
+    qemu = find_qemu(world, "db1")
+    bans = {}
 
     def note_ban(world):
         for end in find_root(world).xpath("//rule[@score='-INFINITY']/date_expression/@end"):

@@ -20,7 +20,8 @@ from tests.sim.verbs.conversion import read_cib
 from tests.sim.verbs.pair import VDA, VDB, has_disks
 from tests.sim.world import World
 
-COPY, RESTORE = "qemu-img: copy", "backup restore web1 --confirm web1"
+COPY = "qemu-img: copy"
+RESTORE = "backup restore web1 --confirm web1"
 
 
 @clusters.stored
@@ -107,7 +108,8 @@ def test_a_named_resource_becomes_the_disk_of_a_new_guest():
     world.guests.allow("web1", DROP)
     kvmha(world, "n1", "disk remove web1 vdb")
     # Behind the image, the disk keeps records of web1.
-    world.watchers, world.guests.is_watched = [], False
+    world.watchers = []
+    world.guests.is_watched = False
     line = f"guest create db1 memory=512M vcpu=1 disk={VDB} network=none image={IMAGE} prefers=n1 --override"
     promotions = watch_promotions(world)
     assert "is not empty" in world.kvmha("n2", f"{line} --dry-run", rc=2).err
@@ -174,7 +176,9 @@ def test_the_hold_of_a_killed_command_ends_on_the_other_node():
 def test_a_guest_goes_to_a_standby_on_drbd_and_comes_back():
     world = World()
     for network, (site, names) in enumerate(sites.NODES.items()):
-        nodes, folder, server = clusters.add_hosts(world, names, network), sites.FOLDERS[site], sites.SERVERS[site]
+        nodes = clusters.add_hosts(world, names, network)
+        folder = sites.FOLDERS[site]
+        server = sites.SERVERS[site]
         world.add_node(server).power_on()
         clusters.share_folder(world, [*names, server], folder)
         backup = sites.SETTINGS.format(folder).partition("\n")[2]

@@ -25,7 +25,8 @@ from tests.sim.violation import Violation
 
 VDA, VDB = held_roles.DISKS.values()
 
-ON_N1, NOWHERE = {VDA: ["n1"], VDB: ["n1"]}, {VDA: [], VDB: []}
+ON_N1 = {VDA: ["n1"], VDB: ["n1"]}
+NOWHERE = {VDA: [], VDB: []}
 
 SAMPLE = 2
 """Points of each fault in each scene, in the ordinary test."""
@@ -49,7 +50,8 @@ def test_the_invariants_see_a_promotion_over_newer_data():
     world.cut_path("drbd")
     world.settle()
     invariants.write_records(world)
-    replica(world, "n1", VDA).is_suspended, replica(world, "n2", VDA).role = True, "Primary"
+    replica(world, "n1", VDA).is_suspended = True
+    replica(world, "n2", VDA).role = "Primary"
     with pytest.raises(Violation, match="no promotion over newer data"):
         held_roles.check_roles(world)
     world.close()
@@ -207,7 +209,8 @@ def test_a_disk_that_something_else_has_open_does_not_migrate(stays):
 
 def leave_two_primaries():
     """Return the pair after a migration during which something has opened vdb on the source, and that process."""
-    world, openers = running(), []
+    world = running()
+    openers = []
     at_step(world, "memory 1 of 2", lambda _process: openers.append(open_device(world, "n1", VDB)))
     world.kvmha("n1", "migrate web1 n2")
     # The monitors have work for as long as that lasts, so the world does not settle.
@@ -385,7 +388,8 @@ def test_a_probe_tells_the_cluster_again_what_it_has_forgotten():
 
 
 def test_healthy_monitors_ask_drbd_once_and_do_nothing_else(monkeypatch):
-    world, steps = running(), []
+    world = running()
+    steps = []
     world.sleep(60.0)
     monkeypatch.setattr(held_role, "HeldRole", None)
     monkeypatch.setattr("kvmha.resources.virtual_domain.drbd_disks.DrbdDisks", None)

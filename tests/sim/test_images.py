@@ -104,7 +104,8 @@ def test_what_is_refused_leaves_nothing(words, given, message):
 def test_an_image_that_does_not_fit_on_one_node_is_written_on_none():
     world = with_file()
     volume = world.nodes["n3"].files.get("/var/lib").volume
-    volume.size, volume.free = 1 << 20, 1 << 16
+    volume.size = 1 << 20
+    volume.free = 1 << 16
     for words in (FILE, f"{FILE} --dry-run", f"- --name {NAME}"):
         assert "and n3 has 13 KiB for it" in world.kvmha("n1", f"image add {words}", given=CONTENT.decode(), rc=2).err
     assert has_images()(world)
@@ -137,7 +138,8 @@ def test_an_installation_migrates_fails_over_and_ends_with_its_restart():
 
 @pytest.mark.parametrize(("ending", "more"), [("shut_down", ""), ("shut_down", "--stopped"), ("reboot", "--stopped")])
 def test_the_end_of_an_installation_from_a_file_is_no_failure(ending, more):
-    world, path = clusters.empty_nodes(), "/srv/installer.iso"
+    world = clusters.empty_nodes()
+    path = "/srv/installer.iso"
     world.nodes["n1"].files.put(path, CONTENT)
     command = begin(world, f"iso={path} {more}")
     assert (list_media(world), has_images(CONTENT)(world)) == ([["new1-installer.iso"]] * 2, True)

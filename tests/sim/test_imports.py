@@ -14,7 +14,8 @@ FROM_VMWARE = "guest import /root/old1 pool=one"
 
 
 def test_a_guest_that_cannot_boot_is_refused_before_the_copy():
-    world, steps = to_import(), []
+    world = to_import()
+    steps = []
     images.create(world.nodes["n1"], SOURCE, "raw", 8 * MIB).write(0, mbr(b"", (0, 0x83)))
     world.on_step = lambda _process, name: steps.append(name)
     assert "virtio0 has no boot code in its first sector" in world.kvmha("n1", IMPORT, rc=2).err
@@ -24,7 +25,8 @@ def test_a_guest_that_cannot_boot_is_refused_before_the_copy():
 
 
 def from_vmware(**heads):
-    world, text = clusters.three_nodes(), 'virtualHW.version = "19"\nmemSize = "512"\nguestOS = "other-64"\n'
+    world = clusters.three_nodes()
+    text = 'virtualHW.version = "19"\nmemSize = "512"\nguestOS = "other-64"\n'
     node = world.nodes["n1"]
     for bus, head in heads.items():
         text += f'{bus}0:0.present = "TRUE"\n{bus}0:0.fileName = "{bus}.vmdk"\n'

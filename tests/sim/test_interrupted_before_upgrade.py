@@ -19,7 +19,8 @@ from tests.sim.verbs.guests import IMPORT, SOURCE
 
 RECORDED = CHECKOUT / "tests/sim/recorded/interrupted-29fb8672.json"
 
-COPY, WRITE = "qemu-img convert", "cibadmin --patch"
+COPY = "qemu-img convert"
+WRITE = "cibadmin --patch"
 
 KILLED_BEFORE = {
     "disk move web1 vda one (stopped)": [COPY],

@@ -17,7 +17,8 @@ from tests.sim.tools import libvirt, qemu
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.violation import Violation
 
-CONFIG, NODES = "/etc/kvmha/web1.xml", ("n1", "n2")
+CONFIG = "/etc/kvmha/web1.xml"
+NODES = ("n1", "n2")
 
 NOTE = f"{started_domains.FOLDER}/web1"
 
@@ -43,7 +44,8 @@ def call(world, node, action, *, killed_at=0, delay=None):
     parameters = {"config": CONFIG, "CRM_meta_timeout": "60000", "CRM_meta_on_node": node, "CRM_meta_interval": "0"}
     parameters |= {"CRM_meta_migrate_source": "n1", "CRM_meta_migrate_target": "n2"} if "migrate" in action else {}
     env = {f"OCF_RESKEY_{name}": value for name, value in parameters.items()} | {"OCF_RESOURCE_INSTANCE": "web1"}
-    agent, steps = world.start(node, "VirtualDomain", action, env=env), itertools.count(1)
+    agent = world.start(node, "VirtualDomain", action, env=env)
+    steps = itertools.count(1)
 
     def kill(process, name):
         if process is agent and next(steps) == killed_at:

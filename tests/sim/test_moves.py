@@ -19,8 +19,10 @@ HOMES = {"web1": "n1", "db1": "n2"}
 
 MIGRATE = "migrate web1 n3"
 
-ASKED, WITHDRAWN, REMOVED = ("INFINITY", "block"), ("0", "block"), ("", "")
-"""The score of the move constraint, and the on-fail of migrate_to."""
+# The score of the move constraint, and the on-fail of migrate_to.
+ASKED = ("INFINITY", "block")
+WITHDRAWN = ("0", "block")
+REMOVED = ("", "")
 
 CLEARED = ["refresh on n2", "refresh on n3", "refresh on n1"]
 """A failure is forgotten last where the guest runs."""
@@ -30,7 +32,10 @@ class Trace:
     """The settings that the moves of web1 go through, and the refreshes between them. Steps with ``failing`` fail."""
 
     def __init__(self, world, failing="^$"):
-        self.world, self.failing, self.events, self._last = world, failing, [], self._read_settings(world)
+        self.world = world
+        self.failing = failing
+        self.events = []
+        self._last = self._read_settings(world)
         world.watchers.append(self._watch)
         world.on_step = self._on_step
 
@@ -106,11 +111,13 @@ def test_a_failure_is_forgotten_while_the_cluster_leaves_the_guest_alone_or_else
     trace = Trace(world, failing="migrate web1: memory")
     assert "web1: not migrated, still runs on n1" in world.kvmha("n1", MIGRATE, rc=1).out
     assert trace.events == [ASKED, WITHDRAWN, *CLEARED, REMOVED]
-    trace.events, trace.failing = [], "migrate web1: memory|--refresh"
+    trace.events = []
+    trace.failing = "migrate web1: memory|--refresh"
     assert "web1: move constraint not removed" in world.kvmha("n1", MIGRATE, rc=1).err
     world.settle()
     assert trace.events == [ASKED, WITHDRAWN]
-    trace.events, trace.failing = [], "^$"
+    trace.events = []
+    trace.failing = "^$"
     assert "from n1 to n3" in world.kvmha("n1", f"{MIGRATE} --dry-run", rc=0).out
     assert trace.events == []
     world.kvmha("n1", MIGRATE, rc=0)
@@ -121,7 +128,8 @@ def test_a_failure_is_forgotten_while_the_cluster_leaves_the_guest_alone_or_else
 def test_the_next_run_clears_the_failure_of_a_killed_one_last_on_its_source():
     world = timers.stop(without_on_fail())
     world.kvmha("n1", MIGRATE, rc=0)
-    trace, command = Trace(world, failing="migrate web1: memory 2"), start_slow_move(world, "migrate web1 n1")
+    trace = Trace(world, failing="migrate web1: memory 2")
+    command = start_slow_move(world, "migrate web1 n1")
     command.end()
     world.settle()
     trace.failing = "^$"
@@ -141,7 +149,8 @@ def test_a_guest_whose_primary_role_moves_with_it_is_not_left_half_moved():
 def test_further_interruptions_do_not_leave_the_guest_half_over():
     """Without what the move has set the cluster would act on its failure, and restart the guest."""
     world = without_on_fail()
-    trace, command = Trace(world), start_slow_move(world, MIGRATE)
+    trace = Trace(world)
+    command = start_slow_move(world, MIGRATE)
     press(world, command, signal.SIGINT, signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     done = driver.finish(world, command)
     assert (done.rc, done.err.count("which is not interrupted")) == (130, 3)
@@ -169,7 +178,8 @@ def test_an_interruption_while_the_cluster_is_asked_for_the_move_aborts_it():
 def test_a_move_that_cannot_be_called_back_keeps_what_it_has_set(monkeypatch):
     monkeypatch.setattr(libvirt_migration, "SLOW_PART_S", 40.0)
     world = without_on_fail()
-    trace, command = Trace(world, failing="abortJob"), start_slow_move(world, MIGRATE)
+    trace = Trace(world, failing="abortJob")
+    command = start_slow_move(world, MIGRATE)
     press(world, command, signal.SIGINT)
     assert "web1: still migrating" in driver.finish(world, command).err
     world.settle()
@@ -179,7 +189,8 @@ def test_a_move_that_cannot_be_called_back_keeps_what_it_has_set(monkeypatch):
 def interrupt_cold_move(world, step):
     """Return what a cold move has done that was interrupted while the agent took some seconds for a step."""
     world.guests.allow("web1", END)
-    command, allowed = start(world, f"{MIGRATE} --cold"), []
+    command = start(world, f"{MIGRATE} --cold")
+    allowed = []
     path = "//primitive[@id='web1']//nvpair[@name='allow-migrate']/@value"
 
     def on_step(_process, name):

@@ -196,7 +196,8 @@ def test_a_failover_is_predicted_without_a_primary_resource():
 
 @pytest.mark.parametrize("survivor", NODES)
 def test_after_a_shutdown_either_node_starts_alone_and_loses_nothing(survivor):
-    world, dead = pair("guest"), next(node for node in NODES if node != survivor)
+    world = pair("guest")
+    dead = next(node for node in NODES if node != survivor)
     world.guests.allow("web1", STOP)
     world.kvmha("n1", power.SHUT_DOWN, rc=0)
     world.settle()

@@ -21,7 +21,8 @@ from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import Links
 from tests.sim.tools.services import Services
 
-WEB, DB = "10.77.0.51", "10.77.0.52"
+WEB = "10.77.0.51"
+DB = "10.77.0.52"
 NEW_BLOCK = 12 << 20
 
 
@@ -30,7 +31,8 @@ def served(has_probe=True):
     """web1 has a page that needs db1, and both have booted long ago."""
     world = clusters.three_nodes()
     services = world.part(Services)
-    services.guests, services.needs = {WEB: "web1", DB: "db1"}, {"web1": "db1"}
+    services.guests = {WEB: "web1", DB: "db1"}
+    services.needs = {"web1": "db1"}
     if has_probe:
         world.kvmha("n1", f"guest set db1 service.probe=tcp://{DB}:5432", rc=0)
     world.kvmha("n1", f"guest set web1 service.probe=http://{WEB}/ service.interval=30 after=db1", rc=0)
@@ -136,7 +138,8 @@ def test_a_guest_whose_bridge_has_no_carrier_keeps_its_qemu():
 
 def test_a_dead_service_is_restarted_after_its_timeout():
     world = served()
-    began, before = world.clock, find(world, "web1")
+    began = world.clock
+    before = find(world, "web1")
     world.part(Services).dead.add(before)
     pass_time(world, 40)
     world.guests.allow("web1", END)
@@ -179,7 +182,8 @@ def test_the_first_apply_after_an_upgrade_changes_the_probe_and_restarts_nothing
         is_asked = params.pop("service_probe", None)
         return {**params, "monitor_scripts": f"/etc/kvmha/probes/{guest.name}"} if is_asked else params
 
-    world, render_params = clusters.three_nodes(), resources.guest_params
+    world = clusters.three_nodes()
+    render_params = resources.guest_params
     world.part(Services).guests = {WEB: "web1"}
     for node in world.nodes.values():
         node.files.put("/etc/kvmha/probes/web1", "#!/bin/sh\nexit 0\n", 0o755)
@@ -219,7 +223,8 @@ def with_stop_policy():
 )
 def test_a_guest_waits_for_its_storage_and_goes_on_by_itself(number, seconds, kind, fault):
     world = served() if number == errno.ENOSPC else with_stop_policy()
-    guest, volume = find(world, "web1"), world.nodes["n1"].files.get(clusters.SHARED).volume
+    guest = find(world, "web1")
+    volume = world.nodes["n1"].files.get(clusters.SHARED).volume
     volume.refusal = number
     assert not guest.write("vda", NEW_BLOCK, b"new".ljust(512, b"\0"))
     pass_time(world, seconds)
@@ -236,7 +241,8 @@ def test_a_guest_waits_for_its_storage_and_goes_on_by_itself(number, seconds, ki
 def test_a_service_that_fails_on_a_full_storage_is_not_restarted_until_there_is_room():
     """By default QEMU passes the error of a quota on to the guest."""
     world = served()
-    guest, volume = find(world, "web1"), world.nodes["n1"].files.get(clusters.SHARED).volume
+    guest = find(world, "web1")
+    volume = world.nodes["n1"].files.get(clusters.SHARED).volume
     volume.refusal = errno.EDQUOT
     world.part(Services).dead.add(guest)
     pass_time(world, 120)
@@ -248,7 +254,8 @@ def test_a_service_that_fails_on_a_full_storage_is_not_restarted_until_there_is_
 
 def test_a_guest_on_a_full_storage_also_waits_while_libvirt_is_away():
     world = served()
-    guest, volume = find(world, "web1"), world.nodes["n1"].files.get(clusters.SHARED).volume
+    guest = find(world, "web1")
+    volume = world.nodes["n1"].files.get(clusters.SHARED).volume
     volume.refusal = errno.ENOSPC
     guest.write("vda", NEW_BLOCK, b"new".ljust(512, b"\0"))
     guest.node.part(Libvirtd).stop()
@@ -271,7 +278,8 @@ def test_a_probe_leaves_a_guest_on_a_full_storage_alone():
 
 def pause_by(world, number):
     """Return web1, paused by that error of the shared volume, and the volume."""
-    guest, volume = find(world, "web1"), world.nodes["n1"].files.get(clusters.SHARED).volume
+    guest = find(world, "web1")
+    volume = world.nodes["n1"].files.get(clusters.SHARED).volume
     volume.refusal = number
     assert not guest.write("vda", NEW_BLOCK, b"new".ljust(512, b"\0"))
     return guest, volume
@@ -324,7 +332,8 @@ def test_a_guest_is_restarted_when_only_other_nodes_get_its_storage_back():
     world = with_stop_policy()
     guest, volume = pause_by(world, errno.EIO)
     pass_time(world, 20)
-    volume.refusal, world.part(Services).read_errors = 0, {"n1": errno.EIO}
+    volume.refusal = 0
+    world.part(Services).read_errors = {"n1": errno.EIO}
     pass_time(world, 50)
     world.guests.allow("web1", END)
     assert guest.process.is_alive
@@ -350,7 +359,8 @@ def test_a_storage_that_was_full_once_is_known_to_be_lost_later():
 def test_restarts_for_an_io_error_end_when_another_node_has_not_helped_either():
     """The disk can be read, so that only the guest meets the error, as on a disk that has no path."""
     world = served()
-    began, volume = world.clock, world.nodes["n1"].files.get(clusters.SHARED).volume
+    began = world.clock
+    volume = world.nodes["n1"].files.get(clusters.SHARED).volume
     world.guests.allow("web1", END)
     world.part(Services).read_errors = dict.fromkeys(world.nodes, 0)
     for _ in range(24):
@@ -374,7 +384,8 @@ def test_a_full_run_folder_repeats_no_alert_and_costs_no_restart(monkeypatch):
             raise OSError(errno.ENOSPC, "No space left on device")
         write(host, agent, *more)
 
-    world, write = with_stop_policy(), state_file.write
+    world = with_stop_policy()
+    write = state_file.write
     monkeypatch.setattr(state_file, "write", write_unless_fault)
     guest, volume = pause_by(world, errno.EDQUOT)
     pass_time(world, 40)

@@ -128,7 +128,8 @@ def test_before_a_node_joins_the_cluster_can_fence_it_and_does_not_know_it():
 
 
 def test_a_run_that_has_started_only_corosync_on_the_new_host_is_continued():
-    world, line = cluster.new_host(), f"node replace n2 {DESCRIPTION}"
+    world = cluster.new_host()
+    line = f"node replace n2 {DESCRIPTION}"
     with held(world, line, "^ssh .*systemctl start") as replace:
         replace.command.end()
     by_hand(world, "n2", "systemctl start corosync")
@@ -137,7 +138,8 @@ def test_a_run_that_has_started_only_corosync_on_the_new_host_is_continued():
 
 
 def test_a_run_that_loses_a_member_is_continued_when_that_is_back():
-    world, line = cluster.third_host(), f"node add n3 {DESCRIPTION}"
+    world = cluster.third_host()
+    line = f"node add n3 {DESCRIPTION}"
     with held(world, line, "^ssh .*systemctl start", "^crm_mon") as add:
         faults.inject(world, faults.POWER, world.nodes["n2"], add.command)
     assert "n2: left the cluster during this command (run this again when all nodes are online)" in add.done.err

@@ -22,7 +22,8 @@ COMMON = Cpu(model="Nehalem", vendor="Intel", required=("hypervisor",), disabled
 
 def make_older(node):
     processor = node.part(Processor)
-    processor.model, processor.more = "Nehalem", {"hypervisor"}
+    processor.model = "Nehalem"
+    processor.more = {"hypervisor"}
 
 
 @clusters.stored

@@ -10,7 +10,8 @@ from tests.sim.test_unfinished_work import stopped_guest
 
 @pytest.mark.parametrize("pause_s", [0.0, 5.0], ids=["idle before its transition", "idle after it"])
 def test_an_idle_controller_is_believed_only_with_the_scheduler(monkeypatch, pause_s):
-    world, steps = stopped_guest(), []
+    world = stopped_guest()
+    steps = []
     monkeypatch.setattr(crmadmin, "wait_until_idle", lambda host, timeout: host.sleep(pause_s) or True)
     world.on_step = lambda _process, name: steps.append(name)
     assert "db1: running on" in world.kvmha("n1", "guest start db1", rc=0).out

@@ -54,7 +54,8 @@ def test_an_import_is_repeated_only_with_its_arguments_and_its_source():
 
 
 def test_a_guest_of_last_weeks_image_is_unchanged():
-    world, line = created(), f"guest create new1 {NEW} disk=16M pool=one image={IMAGE}"
+    world = created()
+    line = f"guest create new1 {NEW} disk=16M pool=one image={IMAGE}"
     assert "changed since" not in repeat(world, line)
     world.sleep(60)
     images.create(world.nodes["n1"], IMAGE, "qcow2", 8 << 20).write(0, b"a newer system")
@@ -62,7 +63,8 @@ def test_a_guest_of_last_weeks_image_is_unchanged():
 
 
 def test_so_is_one_of_other_user_data():
-    world, line = with_files(), f"guest create new1 {NEW} disk=16M pool=one image={IMAGE} user-data=/root/user-data"
+    world = with_files()
+    line = f"guest create new1 {NEW} disk=16M pool=one image={IMAGE} user-data=/root/user-data"
     world.guests.allow("new1", END)
     for _ in range(2):
         world.kvmha("n1", line, rc=0)
@@ -71,7 +73,8 @@ def test_so_is_one_of_other_user_data():
 
 
 def test_a_clone_is_unchanged_whatever_its_origin_has_done():
-    world, line = stopped_db1(), "guest clone db1 new1 --stopped"
+    world = stopped_db1()
+    line = "guest clone db1 new1 --stopped"
     world.kvmha("n1", line, rc=0)
     assert "changed since" not in repeat(world, line)
     assert "with other arguments" in world.kvmha("n1", f"{line} --keep-identity", rc=2).err
@@ -111,7 +114,8 @@ def test_so_is_one_whose_disks_keep_no_order_as_in_earlier_releases(monkeypatch)
 
 
 def test_on_devices_the_clusters_history_tells_whether_the_origin_has_run():
-    world, line = pair.pair(), "guest clone web1 new1 --stopped"
+    world = pair.pair()
+    line = "guest clone web1 new1 --stopped"
     world.guests.allow("web1", STOP)
     for each in ("guest stop web1", line, line, "guest start web1", "guest stop web1"):
         world.kvmha("n1", each, rc=0)
@@ -121,7 +125,8 @@ def test_on_devices_the_clusters_history_tells_whether_the_origin_has_run():
 def test_a_guest_that_was_added_from_one_backup_is_not_taken_for_that_of_another():
     world = backups.run(backups.with_backup(), "backup run web1")
     world.guests.allow("web1", STOP, REWIND)
-    line, first = "backup restore web1 --add --stopped --confirm web1", next(iter(backups.read_backups(world, "web1")))
+    line = "backup restore web1 --add --stopped --confirm web1"
+    first = next(iter(backups.read_backups(world, "web1")))
     backups.run(world, "guest remove web1", line, line)
     assert "with other arguments" in world.kvmha("n1", f"{line} --id {first}", rc=2).err
 
@@ -147,7 +152,8 @@ def with_card():
 
 @pytest.mark.parametrize(("field", "runs"), [("", False), ("network=br9:br1", False), ("network=br0:br1", True)])
 def test_a_clone_with_the_addresses_of_its_origin_stays_stopped(field, runs):
-    world, line = with_card(), f"guest clone erp test {field}"
+    world = with_card()
+    line = f"guest clone erp test {field}"
     for option in ("--dry-run", ""):
         assert ("stays stopped" in world.kvmha("n1", f"{line} {option}", rc=0).out) != runs
     world.settle()

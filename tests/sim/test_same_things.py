@@ -20,7 +20,8 @@ from tests.sim.files import Folder, Link
 from tests.sim.tools import images, timers
 from tests.sim.tools.links import Links
 
-LOCAL, UUID = "/var/lib/libvirt/images/ledger.raw", "00000000-0000-4000-8000-0000000000cc"
+LOCAL = "/var/lib/libvirt/images/ledger.raw"
+UUID = "00000000-0000-4000-8000-0000000000cc"
 
 CARD = "<interface type='bridge'><source bridge='{}'/></interface>"
 

@@ -88,7 +88,8 @@ def test_a_guest_that_ignores_its_button_does_not_keep_the_nodes_on_a_battery():
 )
 def test_a_node_boots_again_only_if_nothing_else_would_bring_it_back(flags, line, boots):
     world = allow_stops(power.ups_for_each_node())
-    node, world.part(UpsServers)["ups@n2"].flags = world.nodes["n2"], flags
+    node = world.nodes["n2"]
+    world.part(UpsServers)["ups@n2"].flags = flags
     before = node.boots
     world.kvmha("n2", f"cluster shutdown {line}", rc=0)
     world.settle()
@@ -110,7 +111,8 @@ def begin_on_one_ups():
 @pytest.mark.parametrize("answers", [True, False], ids=["its server stays", "its server goes first"])
 def test_all_nodes_boot_once_if_the_mains_return_to_their_ups(answers):
     world, ups = begin_on_one_ups()
-    boots, ups.flags = [node.boots + 1 for node in world.nodes.values()], "OL"
+    boots = [node.boots + 1 for node in world.nodes.values()]
+    ups.flags = "OL"
 
     def on_step(_process, name):
         if "stop --no-block pacemaker" in name:
@@ -132,7 +134,8 @@ def test_the_cluster_comes_back_if_the_mains_return_when_only_the_ups_server_is_
 
 def test_a_slow_node_does_not_shut_those_down_again_that_have_booted_with_the_mains():
     world, ups = begin_on_one_ups()
-    boots, ups.flags = [node.boots + 1 for node in world.nodes.values()], "OL"
+    boots = [node.boots + 1 for node in world.nodes.values()]
+    ups.flags = "OL"
     assert world.run("n3", *systemctl.transient_argv(INSTALL_UNIT, "sleep", "100")).rc == 0
     world.sleep(400)
     world.settle()

@@ -28,7 +28,8 @@ def test_the_quote_has_what_a_home_has_written_since_it_has_taken_a_guest_back()
     world = switched()
     world.cut_line()
     # From here on it runs at both sites, as the manual warns.
-    world.watchers, taken_back_at = [sites.check_replicas], world.clock
+    world.watchers = [sites.check_replicas]
+    taken_back_at = world.clock
     world.guests.allow(GUEST, END, REWIND)
     expect(world, "n1", "site back web1 --lost --confirm lyon")
     world.skip_time(DAY_S)
@@ -57,7 +58,8 @@ def test_the_last_pulls_of_a_loss_share_one_deadline():
 
     for name in (GUEST, "web2"):
         world.guests.allow(name, REWIND)
-    world.on_step, begun = hang, world.clock
+    world.on_step = hang
+    begun = world.clock
     done = world.kvmha("b1", "site switch --all --lost --confirm demo", rc=0)
     assert LAST_PULLS_S <= world.clock - begun < LAST_PULLS_S + 60
     assert (len(copies), "web2: no time is left for a last pull" in done.out) == (1, True)

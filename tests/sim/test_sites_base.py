@@ -25,7 +25,9 @@ from tests.sim.verbs.sites import BACK, GUEST, LOST, SWITCH, is_back, is_switche
 
 RARE = pytest.mark.slow(rare="more kinds of what an ordinary test tries one of")
 
-VDA, VDB, DEVICE = f"{clusters.SHARED}/web1-vda.qcow2", f"{clusters.SHARED}/web1-vdb.raw", "/dev/sdw"
+VDA = f"{clusters.SHARED}/web1-vda.qcow2"
+VDB = f"{clusters.SHARED}/web1-vdb.raw"
+DEVICE = "/dev/sdw"
 
 REPOSITORY = f"{sites.FOLDERS[STANDBY]}/repository/config"
 
@@ -115,7 +117,8 @@ def test_a_guest_that_is_taken_back_after_a_loss_does_not_start_on_an_empty_disk
 @RARE
 @pytest.mark.parametrize("is_replaced", [False, True])
 def test_a_device_is_compared_once_and_before_the_stop(is_replaced):
-    world, content = sites.empty_sites(), Disk(16 << 20)
+    world = sites.empty_sites()
+    content = Disk(16 << 20)
     for node in sites.NODES[HOME]:
         world.nodes[node].files.put(DEVICE, Device(8, 16, content))
     device = f"<disk type='block'><driver name='qemu' type='raw' cache='none'/><source dev='{DEVICE}'/>"
@@ -159,10 +162,8 @@ def check_mended(world):
 
 
 def take_repository(world):
-    files, world.watchers = (
-        world.nodes["nas-b"].files,
-        [each for each in world.watchers if each != sites.check_replicas],
-    )
+    files = world.nodes["nas-b"].files
+    world.watchers = [each for each in world.watchers if each != sites.check_replicas]
     repository = files.get(REPOSITORY)
     files.remove(REPOSITORY)
     return lambda: files.put(REPOSITORY, repository)

@@ -25,7 +25,9 @@ WAYS = {SWITCH: (replicated, HOME, STANDBY, is_switched), BACK: (switched, STAND
 def move(line, world=None):
     """Move the guest; return what was printed, and the slow work while no site had it running."""
     make_world, old, new, is_moved = WAYS[line]
-    world, runs, is_down = world or make_world(), [], []
+    world = world or make_world()
+    runs = []
+    is_down = []
     world.guests.allow(GUEST, END)
 
     def note_run(process, name):

@@ -63,7 +63,8 @@ def test_a_home_is_rebuilt_from_its_standby_after_months():
     assert "cluster: lyon" in expect(world, "b1", "backup describe --cluster lyon").out
     assert "no such cluster: paris" in world.kvmha("b1", "backup describe --cluster paris", rc=2).err
     # The disks of the new home are behind until the way back.
-    watchers, world.watchers = world.watchers, []
+    watchers = world.watchers
+    world.watchers = []
     sites.rebuild(world, HOME)
     assert "vdc: was added at the standby" in expect(world, "n1", f"backup restore --all --confirm demo {NAS_B}").out
     sites.watch(world)
@@ -121,7 +122,8 @@ def attacked():
 
 def watch_boots(world):
     """Return a list that gets the site and the disks of each boot."""
-    boots, booted = [], world.guests.booted
+    boots = []
+    booted = world.guests.booted
 
     def note(qemu):
         booted(qemu)
@@ -138,7 +140,8 @@ def list_kept(world):
 
 def test_the_day_of_ransomware():
     world = attacked()
-    newest, boots = sites.read_backups(world, STANDBY)[-1][0], watch_boots(world)
+    newest = sites.read_backups(world, STANDBY)[-1][0]
+    boots = watch_boots(world)
     sites.lose(world, HOME)
     line = f"site switch --all --lost --at {world.good_at} --confirm demo"
     assert json.loads(expect(world, "b1", f"{line} --dry-run --json").out)["losses"][GUEST] > 1800
@@ -156,7 +159,8 @@ def test_the_day_of_ransomware():
 
 def test_a_planned_switch_to_an_earlier_point_continues_without_its_option():
     world = attacked()
-    boots, at_home = watch_boots(world), sites.read_backups(world, HOME)
+    boots = watch_boots(world)
+    at_home = sites.read_backups(world, HOME)
     home_id = next(each.id for each, _records in at_home if each.at == world.good[0].at)
     with held(world, f"{SWITCH} --id {home_id}", '"question":"leave"', "restic: save snapshot", node="b1") as switch:
         switch.command.send_signal(9)

@@ -46,7 +46,8 @@ def start(world, line):
 
 def describe_records(world):
     """Return what the sites record of the guest, without times and ids."""
-    replica, parts = sites.read_replicas(world)[GUEST], []
+    replica = sites.read_replicas(world)[GUEST]
+    parts = []
     for partition in invariants.find_partitions(world):
         values = own_properties.read(cib.parse(partition.cib.text_on_disk), absences.BLOCK)
         absence = absences.parse_absence(values, replica.uuid)
@@ -81,7 +82,8 @@ def run_until(world, line, is_moment, fault):
 @functools.cache
 def find_moments(build, line):
     """Return the numbers of those changes of a configuration by which a command leaves a state of the records."""
-    world, seen = build(), []
+    world = build()
+    seen = []
     run_until(world, line, lambda: seen.append(describe_records(world)), None)
     seen.append(describe_records(world))
     return [number for number, (state, following) in enumerate(zip(seen, seen[1:])) if state != following]
@@ -202,7 +204,8 @@ def test_each_way_on_from_an_interrupted_command(build, line, way_on, count, ind
 @pytest.mark.slow(rare="long series of interrupted commands")
 @pytest.mark.parametrize("seed", range(6))
 def test_any_order_of_commands_faults_and_late_messages(seed):
-    chance, world = random.Random(seed), replicated()
+    chance = random.Random(seed)
+    world = replicated()
     for _ in range(15):
         if sites.list_messages(world) and chance.random() < 0.3:
             sites.deliver(world, chance.choice(sites.list_messages(world)))

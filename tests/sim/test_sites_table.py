@@ -15,7 +15,8 @@ from tests.sim.tools import images, ssh
 
 RARE = pytest.mark.slow(rare="the rows of which other tests type the main command")
 
-AWAY, MOVED = {"web1": STANDBY}, "moved"
+AWAY = {"web1": STANDBY}
+MOVED = "moved"
 
 
 def work(operator, *, is_copied=True):
@@ -58,7 +59,8 @@ def check_wins(operator, way, site):
 
 def replaced_storage(operator, way):
     switch(operator)
-    node, old = operator.world.nodes["n1"], f"{clusters.SHARED}/web1-vda.qcow2"
+    node = operator.world.nodes["n1"]
+    old = f"{clusters.SHARED}/web1-vda.qcow2"
     node.files.remove(old)
     images.create(node, f"{clusters.SHARED}/new.qcow2", "qcow2", 16 << 20)
     images.create(node, f"{clusters.SHARED}/web1-vdb.raw", "raw", 16 << 20)
@@ -136,7 +138,8 @@ def touched_replica(operator, way):
 
 
 def repository_away(operator, way):
-    files, path = operator.world.nodes["nas-b"].files, f"{sites.FOLDERS[STANDBY]}/repository/config"
+    files = operator.world.nodes["nas-b"].files
+    path = f"{sites.FOLDERS[STANDBY]}/repository/config"
     work(operator)
     sites.lose(operator.world, HOME)
     repository = files.get(path)
@@ -156,7 +159,8 @@ def burnt_home(operator, way):
 
 def encrypted_backups(operator, way):
     work(operator)
-    history, time = find_history(operator), sites.format_time(operator.world.wall_clock())
+    history = find_history(operator)
+    time = sites.format_time(operator.world.wall_clock())
     good = history.last[HOME]
     work(operator)
     encrypted = history.list_lacking(history.last[HOME], good)

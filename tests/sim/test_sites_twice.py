@@ -65,7 +65,8 @@ def read_levels(world, node):
 
 def record_boots(world):
     """Return a list that gets the site and the disks of each boot from now on."""
-    boots, booted = [], world.guests.booted
+    boots = []
+    booted = world.guests.booted
 
     def note(qemu):
         boots.append((qemu.node.site, {target: own_records(each) for target, each in qemu.read_disks().items()}))
@@ -208,7 +209,8 @@ def test_the_chosen_data_win_the_others_are_protected_and_nothing_boots_on_those
 @pytest.mark.parametrize(("build", "keep"), [(taken_back, "standby"), (taken_back, "home"), (stopped_at_home, "home")])
 @pytest.mark.parametrize("number", range(1, 20, 3))
 def test_a_way_out_that_is_killed_is_continued(build, keep, number):
-    line, count = f"{BACK} --keep {keep}", iter(range(999))
+    line = f"{BACK} --keep {keep}"
+    count = iter(range(999))
     world = run_until(build(), line, lambda: next(count) == number, KILL)
     winner, loser = (HOME, STANDBY) if keep == "home" else (STANDBY, HOME)
     world.guests.allow(GUEST, END, REWIND, STOP)
@@ -244,7 +246,8 @@ def taken_under_old_name():
 
 
 def test_a_home_does_not_take_backups_under_another_name_for_none():
-    world, remedy = taken_under_old_name(), "run kvmha guest rename www web1"
+    world = taken_under_old_name()
+    remedy = "run kvmha guest rename www web1"
     written = write(world, STANDBY)
     expect(world, "b1", "backup run web1")
     done = world.kvmha("n1", "site pull", rc=1)

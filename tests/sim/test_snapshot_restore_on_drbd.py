@@ -81,10 +81,12 @@ def test_a_node_that_has_lost_its_disk_compares_all(world):
 
 
 def test_a_disk_that_has_grown_gets_zeros_and_not_the_old_metadata(world):
-    old_size, disk = 8 * MIB + 4096, replica(world, "n1", VDA)
+    old_size = 8 * MIB + 4096
+    disk = replica(world, "n1", VDA)
     retag(world, "aa11", **{"size.vda": old_size})
     (snapshot,) = snapshots(world, "n1", "vg0")
-    before, snapshot.records[old_size] = dict(snapshot.records), b"metadata"
+    before = dict(snapshot.records)
+    snapshot.records[old_size] = b"metadata"
     disk.write(8 * MIB, b"x" * CHUNK)
     world.kvmha("n1", RESTORE, rc=0)
     assert disk.records == before
@@ -103,7 +105,8 @@ def test_without_an_id_the_newest_is_taken_that_is_not_of_a_backup(world):
 
 @pytest.mark.parametrize(("node", "options"), [("n1", ""), ("n2", "--confirm web1")])
 def test_a_dry_run_changes_nothing_and_asks_nothing(world, node, options):
-    before, steps = describe_state(world), []
+    before = describe_state(world)
+    steps = []
     world.on_step = lambda _process, name: steps.append(name)
     out = world.kvmha(node, f"snapshot restore web1 --dry-run {options}", rc=0).out
     assert out.startswith("web1: would be stopped, and restored to ")
@@ -158,7 +161,8 @@ def start_by_hand(world, node):
     """Start a domain with the guest's identity and without its disks, which the cluster does not look for."""
     (guest,) = invariants.defined_guests(invariants.find_partitions(world)[0])
     stop(world)
-    world.watchers, world.guests.is_watched = [], False
+    world.watchers = []
+    world.guests.is_watched = False
     world.nodes[node].files.put("/root/web1.xml", clusters.DOMAIN.format(name="web1", uuid=guest.uuid, disks=""))
     assert world.run(node, "virsh", "create", "/root/web1.xml").rc == 0
 
@@ -294,7 +298,8 @@ def test_a_guest_that_does_not_stop_is_not_written_and_may_run_on(world, monkeyp
     monkeypatch.setattr(snapshot_restore, "STOP_LIMIT_S", 10.0)
     world.part(Habits).ignore_power_button.add("web1")
     world.part(Habits).lack_agent.add("web1")
-    writes, began = watch_writes(world), world.clock
+    writes = watch_writes(world)
+    began = world.clock
     assert world.kvmha("n1", RESTORE, rc=1).err.count("is unfinished (its disks are as they were; the cluster starts")
     assert (writes, invariants.find_leftovers(world), round(world.clock - began)) == ([], [], 10)
 

@@ -39,7 +39,8 @@ def test_so_does_one_that_pacemaker_has_migrated():
 
 
 def test_a_migration_that_is_under_way_keeps_its_entry():
-    world, seen = clusters.three_nodes(), []
+    world = clusters.three_nodes()
+    seen = []
 
     def run_at_arrival(process, _name):
         if process.argv[-1] == "migrate_from" and not seen:

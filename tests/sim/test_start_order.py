@@ -24,7 +24,8 @@ def test_a_guest_boots_after_five_minutes_although_the_starts_of_the_other_fail_
             world.sleep(60)
         return is_start_of_db1
 
-    world.on_step, began_at = fail_slowly, world.clock
+    world.on_step = fail_slowly
+    began_at = world.clock
     assert world.run("n1", *stop_all, "false").rc == 0
     assert world.wait_until(lambda: "web1" in invariants.find_places(world), WAIT_LIMIT_S + 30), world.story()
     assert world.clock - began_at >= WAIT_LIMIT_S

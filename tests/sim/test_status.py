@@ -52,7 +52,8 @@ def add_constraints(world, edit):
 
 def start_copy(world, node, name):
     """Start a guest's definition by hand, without its disks, whose locks the simulated QEMU would not pass."""
-    world.watchers, world.guests.is_watched = [], False
+    world.watchers = []
+    world.guests.is_watched = False
     head, _, devices = find_defined(world, name).xml.partition("<devices>")
     world.nodes[node].files.put("/root/copy.xml", f"{head}<devices>{devices[devices.index('</devices>') :]}")
     run(world, node, "virsh", "create", "/root/copy.xml")
@@ -80,7 +81,8 @@ def test_an_error_of_the_check_is_in_status_rto_and_the_metrics():
 
 
 def test_failures_that_the_defaults_of_all_operations_ignore_are_not_well():
-    world, value = clusters.three_nodes(), '<nvpair id="all-on-fail" name="on-fail" value="ignore"/>'
+    world = clusters.three_nodes()
+    value = '<nvpair id="all-on-fail" name="on-fail" value="ignore"/>'
     defaults = f'<op_defaults><meta_attributes id="all">{value}</meta_attributes></op_defaults>'
     run(world, "n1", "cibadmin", "--create", "--scope", "configuration", "--xml-text", defaults)
     status = Status(world)
@@ -155,7 +157,8 @@ def test_the_status_of_a_saved_cluster_says_what_is_not_checked():
 
 
 def test_a_file_that_is_written_on_all_nodes_does_not_differ_while_they_report_one_after_the_other():
-    world, path = clusters.three_nodes(), "/etc/corosync/corosync.conf"
+    world = clusters.three_nodes()
+    path = "/etc/corosync/corosync.conf"
     world.kvmha("n3", "cluster facts --publish", rc=0)
     world.sleep(10)
     for node in world.nodes.values():
@@ -243,7 +246,8 @@ def test_a_guest_that_moves_between_the_cluster_s_answer_and_libvirt_s_is_no_dou
 @pytest.mark.parametrize("is_stuck", [False, True])
 def test_a_spare_node_without_libvirt_promises_nothing_and_is_not_fenced(nodes, level, is_stuck):
     world = clusters.three_nodes()
-    boots, daemons = [node.boots for node in world.nodes.values()], [world.nodes[n].part(Libvirtd) for n in nodes]
+    boots = [node.boots for node in world.nodes.values()]
+    daemons = [world.nodes[n].part(Libvirtd) for n in nodes]
     for daemon in daemons:
         daemon.is_stuck = True if is_stuck else bool(daemon.stop())
     began = world.clock
@@ -302,7 +306,8 @@ def test_a_frozen_qemu_is_not_running():
 
 def test_a_guest_that_a_failed_migration_has_blocked_runs_once_and_the_remedy_frees_it():
     world = timers.stop(clusters.three_nodes())
-    process, now = find_process(world, "web1"), int(world.wall_clock())
+    process = find_process(world, "web1")
+    now = int(world.wall_clock())
     operation = find_root(world).find(".//primitive[@id='web1']//op[@name='migrate_to']").get("id")
     run(world, "n1", "cibadmin", "--modify", "--xml-text", f'<op id="{operation}" on-fail="block"/>')
     world.on_step = lambda _process, name: name.startswith("libvirt on n1: migrate")

@@ -10,7 +10,8 @@ from tests.sim.verbs import cluster
 
 
 def test_the_coordinator_lays_the_delay_over_the_configured_one_once_and_writes_it_into_the_journal():
-    world, timer = cluster.wrong_survivor(), "survivor --apply --if-coordinator"
+    world = cluster.wrong_survivor()
+    timer = "survivor --apply --if-coordinator"
     first, other = (member.node for member in invariants.find_partitions(world)[0].members)
     first.files.put("/proc/sys/kernel/hostname", f"{first.name}.example.org\n")
     before = list(live(world).records.primitives())

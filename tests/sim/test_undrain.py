@@ -11,7 +11,8 @@ from tests.sim.pair import pair
 @pytest.mark.parametrize(("make", "guest"), [(pair, "web1"), (clusters.three_nodes, "db1")])
 def test_a_guest_that_migrates_is_not_restarted(make, guest):
     world = make()
-    source, undrains = invariants.find_places(world)[guest], []
+    source = invariants.find_places(world)[guest]
+    undrains = []
 
     def undrain_meanwhile(_process, name):
         if f"migrate {guest}: memory" in name and not undrains:

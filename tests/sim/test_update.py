@@ -36,7 +36,8 @@ def run_for_json(world, line, rc=0, node="n1"):
 
 def take_alerts(world, node="n1"):
     """Return the alerts of updates that a node has sent since the last call."""
-    log, world.nodes[node].log = world.nodes[node].log, []
+    log = world.nodes[node].log
+    world.nodes[node].log = []
     return [text for _at, _identifier, text, fields in log if "update-stopped" in fields.values()]
 
 
@@ -81,14 +82,16 @@ def test_what_speaks_against_it_or_leaves_nothing_to_do_changes_nothing():
     assert_refused(world, f"{N2} --continue", "--node: cannot be used with --continue")
     archive.is_away = True
     assert_refused(world, N2, "nothing was changed: n2: packages cannot be listed")
-    archive.is_away, archive.versions["tzdata"] = False, "1"
+    archive.is_away = False
+    archive.versions["tzdata"] = "1"
     printed = run_for_json(world, "update run")
     assert (printed["result"], printed["said"], printed["successor"]) == ("up-to-date", "every node is up to date", "")
     assert read_status(world, "n2") == "no update was run yet"
 
 
 def test_a_dry_run_names_the_nodes_and_neither_changes_nor_records_anything():
-    world, steps = outdated("tzdata"), []
+    world = outdated("tzdata")
+    steps = []
     before = invariants.describe_state(world)
     world.on_step = lambda _process, name: steps.append(name)
     printed = run_for_json(world, "update run --dry-run")
@@ -127,7 +130,9 @@ def test_an_update_keeps_a_second_one_away_and_has_stopped_when_its_node_has_fai
 
 
 def test_a_handover_waits_for_the_moves_of_a_killed_run_and_tells_of_a_node_that_does_not_go_on():
-    world, successors, places = outdated("tzdata"), [], []
+    world = outdated("tzdata")
+    successors = []
+    places = []
     world.part(Habits).migrate_slowly.add("web1")
     killed = world.start("n2", "kvmha", "update", "run", "--node", "n1")
     assert world.wait_until(lambda: any(each.job for each in invariants.find_qemus(world)), 300)
@@ -250,7 +255,8 @@ def test_before_the_second_node_it_is_said_that_an_old_one_cannot_join_again():
 
 
 def test_guests_do_not_return_while_drbd_is_behind_nor_after_a_failure(monkeypatch):
-    world, failures = outdated("tzdata"), iter(("", "", "r0 failed on n2"))
+    world = outdated("tzdata")
+    failures = iter(("", "", "r0 failed on n2"))
     monkeypatch.setattr(update_plan, "find_disk_problem", lambda _host: "r0: not up to date on two nodes")
     monkeypatch.setattr(update_plan, "find_failure", lambda _host: next(failures))
     done = world.kvmha("n1", "update run", rc=1)

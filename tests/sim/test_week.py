@@ -147,7 +147,8 @@ def test_a_deleted_disk_stays_on_the_returning_host_if_that_has_a_guest_with_it(
     run(world, "disk remove web1 vdb")
     edit_cib(world, age_unused_disks)
     run(world, "pool prune", "pool prune")
-    path, source = "/etc/libvirt/qemu/own.xml", read_disks(world)["web1-vdb"].source
+    path = "/etc/libvirt/qemu/own.xml"
+    source = read_disks(world)["web1-vdb"].source
     disk = f"<disk type='block' device='disk'><source dev='{source}'/><target dev='vda'/></disk>"
     world.nodes["n2"].files.put(path, clusters.DOMAIN.format(name="own", uuid="0" * 32, disks=disk))
     bring_back(world, "n2")

@@ -121,8 +121,13 @@ class Walk(BaseWalk):
 
     def __init__(self, seed, length=12, kinds=()):
         self.kinds = kinds or (*self.faults, *self.events)
-        self.seed, self.length, self.chance = seed, length, random.Random(seed)
-        self.world, self.unfinished, self.lines, self._number = self.build(), [], [], 0
+        self.seed = seed
+        self.length = length
+        self.chance = random.Random(seed)
+        self.world = self.build()
+        self.unfinished = []
+        self.lines = []
+        self._number = 0
         self._guest = None
         self._is_lasting = False
         self._begin_round()
@@ -142,7 +147,8 @@ class Walk(BaseWalk):
 
     def _choose_command(self, guest=None):
         """Return a command line that fits the state of its guest as a rule, and allow what it orders."""
-        partitions, choose = invariants.find_partitions(self.world), self.chance.choice
+        partitions = invariants.find_partitions(self.world)
+        choose = self.chance.choice
         guests = invariants.defined_guests(partitions[0]) if partitions else ()
         guest = self._guest = guest or (choose(guests) if guests else self._guest)
         is_for_running = (guest.name in invariants.find_places(self.world)) == (self.chance.random() < 0.9)
@@ -169,13 +175,15 @@ class Walk(BaseWalk):
         return ""
 
     def _type(self, line, indent=""):
-        node, place = self._choose_node().name, invariants.find_places(self.world).get(self._guest.name)
+        node = self._choose_node().name
+        place = invariants.find_places(self.world).get(self._guest.name)
         # Some commands work only on the node of their guest.
         node = place if place and self.chance.random() < 0.6 else node
         self.lines.append(f"{indent}{node}# kvmha {line}")
         self.world.note(self.lines[-1])
         process = self.world.start(node, "kvmha", *shlex.split(line))
-        process.line, process.place = line, len(self.lines) - 1
+        process.line = line
+        process.place = len(self.lines) - 1
         return process
 
     def _finish(self, process):
@@ -190,10 +198,13 @@ class Walk(BaseWalk):
         world = self.world
         if not any(node.is_up and not node.is_cut_off for node in world.nodes.values()):
             self._end_faults()
-        line, self._fault = self._choose_command(), self.chance.choice(self.kinds)
+        line = self._choose_command()
+        self._fault = self.chance.choice(self.kinds)
         line = self._choose_command_for_event() or line
-        self._countdown, self._has_struck = int(2 ** self.chance.uniform(1, 6.5)), False
-        before, was_whole = invariants.describe_state(world), not world.guests.failed_nodes
+        self._countdown = int(2 ** self.chance.uniform(1, 6.5))
+        self._has_struck = False
+        before = invariants.describe_state(world)
+        was_whole = not world.guests.failed_nodes
         world.on_step, self._commands = self._on_step if self._fault else None, [self._type(line)]
         done = self._finish(self._commands[0])
         if len(self._commands) == 1:
@@ -215,14 +226,17 @@ class Walk(BaseWalk):
             world.settle()
 
     def _on_step(self, process, name):
-        world, kind, command = self.world, self._fault, self._commands[0]
+        world = self.world
+        kind = self._fault
+        command = self._commands[0]
         hits_node = kind not in (KILL, ERROR, driver.COMMAND)
         self._countdown -= 1
         if self._countdown > 0 or not (hits_node or process.origin is command):
             return False
         if not self._can_happen(kind):
             return False
-        world.on_step, self._has_struck = None, True
+        world.on_step = None
+        self._has_struck = True
         node = self._choose_node() if kind in (POWER, *LASTING, *self.events) else command.node
         if kind in (ABORT, faults.MIGRATION_PORTS, LATE_SHARE):
             node = world.nodes.get(invariants.find_places(world).get(self._guest.name), node)
@@ -308,7 +322,8 @@ class Walk(BaseWalk):
             # A drained node that is fenced as it returns stays off, until a person switches it on.
             faults.end_all(world)
         remedies.check_status(world, is_whole=True)
-        lines, self.unfinished = self.unfinished, []
+        lines = self.unfinished
+        self.unfinished = []
         for line in (*lines, *(f"undrain {name}" for name in self._list_drained())):
             self._finish(self._type(line, "again: " if line in lines else ""))
             world.settle()

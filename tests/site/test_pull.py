@@ -28,7 +28,8 @@ def test_a_replica_gets_the_newest_backup_and_then_only_what_has_changed(sites, 
     assert (sites.state.replicas, sites.copies()) == ({}, ())
 
     assert "web1: its site replica has backup" in sites.pull()
-    replica, (copy,) = sites.replica(), sites.copies()
+    replica = sites.replica()
+    (copy,) = sites.copies()
     assert sites.differs() == ""
     assert (replica.backup, replica.at, replica.uuid) == (copy.id, newest.at, sites.guests["web1"][0])
     assert (replica.every_s, replica.obstacle, sites.state.pull.nodes) == (900, "", ("n1", "n2"))

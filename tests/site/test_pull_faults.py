@@ -77,7 +77,8 @@ def test_a_pull_is_killed_before_each_step_and_loses_its_power(sites):
     sites.check()
     change_all(sites)
     sites.sh("mkdir before; cp -a replicas copy /var/lib/kvmha/site before")
-    first, killed = sites.replica(), []
+    first = sites.replica()
+    killed = []
     for step in itertools.count(1):
         sites.sh(
             "rm -rf replicas/* copy/* /var/lib/kvmha/site/*; cp -a before/replicas before/copy .; sync -f replicas"
@@ -160,7 +161,8 @@ def test_a_full_repository_is_foreseen_or_else_the_copy_ends(sites, monkeypatch)
 @pytest.mark.slow
 def test_the_home_removes_the_backup_that_is_being_pulled(sites, monkeypatch):
     sites.define()
-    first, copy_snapshot = sites.back_up(), Restic.copy_snapshot
+    first = sites.back_up()
+    copy_snapshot = Restic.copy_snapshot
 
     def meet_removal(*args, **how):
         monkeypatch.setattr(Restic, "copy_snapshot", copy_snapshot)

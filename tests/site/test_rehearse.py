@@ -115,7 +115,8 @@ def test_a_switch_does_not_wait_for_a_rehearsal(node, sites, number):
     """Not for one that hangs either, and one that was killed is no obstacle."""
     back_up(sites.workplace, "web1", probe="tcp://192.0.2.1:80")
     sites.pull()
-    before, standby = describe_files(sites), sites.standby
+    before = describe_files(sites)
+    standby = sites.standby
     with in_background(node, "site rehearse") as (process, _output):
         wait_until(lambda: "web1-rehearsal" in node.sh("virsh list --state-running --name"))
         with pytest.raises(UserError, match="another command works"), standby.hold("web1"):

@@ -22,7 +22,8 @@ from tests.backups.guest import DISK, RESOURCE
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import DESCRIPTION, Pacemaker
 
-MIB, DAY = 1 << 20, 86_400
+MIB = 1 << 20
+DAY = 86_400
 
 SITE = """\
 name: lyon
@@ -35,12 +36,18 @@ class Sites:
     """A guest's disk is the raw file GUEST-TARGET.img in the node's folder."""
 
     def __init__(self, node):
-        self.node, self.sh, self.folder = node, node.sh, node.folder
-        self.guests, self.journal, self.alerts, self.ahead_s = {}, [], [], 0.0
+        self.node = node
+        self.sh = node.sh
+        self.folder = node.folder
+        self.guests = {}
+        self.journal = []
+        self.alerts = []
+        self.ahead_s = 0.0
         self._mounts = []
         self.sh("find . -mindepth 1 -delete; rm -rf /var/lib/kvmha/site /var/cache/kvmha/restic")
         self.workplace = Workplace(self.folder)
-        self.at_home, self.own = self.workplace.restic, self.workplace.make_repository("copy")
+        self.at_home = self.workplace.restic
+        self.own = self.workplace.make_repository("copy")
         pull._last_pulled.clear()
         self.new_cluster("repository", "every: 15m")
         self.set_up()
@@ -65,7 +72,8 @@ class Sites:
 
     def new_cluster(self, repository, settings):
         """Have a cluster without guests, which backs up to that folder with these fields of its section backup."""
-        self.node.pacemaker, self.guests = Pacemaker(), {}
+        self.node.pacemaker = Pacemaker()
+        self.guests = {}
         text = DESCRIPTION.replace("/repository", f"/{repository}").replace("/password}", f"/password, {settings}}}")
         stored_description.write(self.node.pacemaker.root, text)
         self.node.write("/etc/corosync/authkey", os.urandom(16))
@@ -142,7 +150,8 @@ class Sites:
 
     def differs(self, name="web1", suffix="saved"):
         """Return how a replica differs from its guest's disks at their last backup; nothing if it is the same."""
-        replica, text = self.replica(name), ""
+        replica = self.replica(name)
+        text = ""
         for target, disk in replica.disks.items():
             saved = self.folder / f"{name}-{target}.{suffix}"
             if f'"virtual-size": {saved.stat().st_size},' not in self.sh(f"qemu-img info --output=json {disk.name}"):

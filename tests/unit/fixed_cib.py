@@ -19,7 +19,9 @@ CLUSTER = """\
   <primitive id="vip" class="ocf" provider="kvmha" type="FloatingIP"/>
 </resources><constraints/></configuration><status/></cib>"""
 
-ONLINE, OFFLINE, UNCLEAN = 'online="true"', 'online="false"', 'online="false" unclean="true"'
+ONLINE = 'online="true"'
+OFFLINE = 'online="false"'
+UNCLEAN = 'online="false" unclean="true"'
 
 
 def format_status(places, nodes=None, *, is_quorate=True, role="Started"):

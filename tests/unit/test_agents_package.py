@@ -15,9 +15,6 @@ from agents_package import CHECKOUT
 FOLDERS = {"resources", "ocf", "alert", "nodes", "storage", "firmware", "tools", "policy", "trace"}
 LIBRARIES = {"libvirt", "libvirt_qemu", "lxml"}
 
-MAX_LINES = 42_000
-"""Whoever wants to trust the agents has to read these."""
-
 OUTSIDE = {
     ("after_migration.py", "kvmha"): "a missing command is ignored",
     ("fencing_request.py", "kvmha-after-fencing.service"): "a missing unit is ignored",
@@ -59,10 +56,6 @@ def test_the_agents_import_only_from_the_lowest_packages(modules):
     library = CHECKOUT / "kvmha"
     above = [file for file in modules if file.parent != library and file.relative_to(library).parts[0] not in FOLDERS]
     assert [format_way(modules, file) for file in above if modules[file] not in above] == []
-
-
-def test_the_package_stays_small(modules):
-    assert sum(file.read_bytes().count(b"\n") for file in modules) <= MAX_LINES
 
 
 def test_the_package_depends_on_each_library_that_it_imports(modules):

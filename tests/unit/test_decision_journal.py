@@ -173,7 +173,8 @@ def test_a_limit_that_shows_nothing_does_not_say_that_there_is_nothing(limit, ca
 
 def test_the_list_is_newest_first_and_by_guest(capsys):
     host = JournalHost()
-    first, second = admitted(host), admitted(host, overridden=True)
+    first = admitted(host)
+    second = admitted(host, overridden=True)
     assert main.main(["decisions", "--guest", "a"], host) == 0
     assert [line.split()[0] for line in capsys.readouterr().out.splitlines()] == [second, first]
     assert main.main(["decisions", "--guest", "z"], host) == 0

@@ -52,7 +52,8 @@ def test_a_file_is_tried_and_not_changed(tmp_path):
 
 
 def test_a_lock_is_held_by_one_and_given_up_after_a_while(tmp_path):
-    host, path = Host(), str(tmp_path / "folder/lock")
+    host = Host()
+    path = str(tmp_path / "folder/lock")
     held = host.lock(path, timeout=0.1)
     assert held is not None
     assert host.lock(path, timeout=0.05) is None

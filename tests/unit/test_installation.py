@@ -47,7 +47,8 @@ def test_every_agent_and_handler_and_the_library_are_linked(tmp_path: Path, chec
 
 def test_the_hook_is_a_file_that_is_renewed_and_another_s_is_kept(tmp_path: Path) -> None:
     install(tmp_path)
-    hook, wanted = tmp_path / HOOK, tree(tmp_path)
+    hook = tmp_path / HOOK
+    wanted = tree(tmp_path)
     hook.write_text(f"{wanted[HOOK]}# of an earlier release\n")
     hook.chmod(0o644)
     assert install(tmp_path) == 0
@@ -58,7 +59,8 @@ def test_the_hook_is_a_file_that_is_renewed_and_another_s_is_kept(tmp_path: Path
 
 
 def test_the_libvirt_that_runs_is_told_of_the_hook(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    host, reload = FakeHost(), ("systemctl", "reload", "virtqemud.service")
+    host = FakeHost()
+    reload = ("systemctl", "reload", "virtqemud.service")
     host.commands[systemctl.show_argv("libvirtd.service", "virtqemud.service")] = (
         "Id=libvirtd.service\nActiveState=inactive\n\nId=virtqemud.service\nActiveState=active"
     )
@@ -267,7 +269,9 @@ def test_a_dry_run_on_the_running_system_starts_and_stops_no_unit(
     tmp_path: Path, pip_files: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The links are below a folder of the test, which counts as the running system."""
-    root, host, lines = tmp_path / "root", FakeHost(), []
+    root = tmp_path / "root"
+    host = FakeHost()
+    lines = []
     install(root)
     host.files[f"{root}/etc/passwd"] = b"root:x:0:0:root:/root:/bin/bash\n"
     monkeypatch.setattr(installation, "is_running_system", lambda _root, _host: True)

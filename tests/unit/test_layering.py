@@ -6,10 +6,10 @@ import ast
 import functools
 import graphlib
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -139,7 +139,10 @@ class Import:
     """One imported module: by whom, in which line, and whether the import of the importer imports it too."""
 
     def __init__(self, module: str, line: int, target: str, *, early: bool) -> None:
-        self.module, self.line, self.target, self.early = module, line, target, early
+        self.module = module
+        self.line = line
+        self.target = target
+        self.early = early
 
     def refused(self, why: str) -> str:
         return f"{self.module}:{self.line}: {self.target}: {why}"
@@ -199,7 +202,8 @@ def short(name: str) -> str:
 
 
 def wrong_direction(seen: Import) -> Iterator[str]:
-    mine, theirs = room(seen.module), room(seen.target)
+    mine = room(seen.module)
+    theirs = room(seen.target)
     if seen.target == ".":
         yield seen.refused("write the whole name of the module")
     elif seen.target.partition(".")[0] != "kvmha" or not theirs:
@@ -275,7 +279,8 @@ def test_imports_run_one_way(checkout: Path) -> None:
 
 
 def test_features_use_the_verbs_that_are_listed_and_not_each_other_in_turn(checkout: Path) -> None:
-    trees, used = modules(checkout / "kvmha"), {}
+    trees = modules(checkout / "kvmha")
+    used = {}
     for name in (name for name in trees if room(name) in FEATURES):
         for seen in imports(name, trees[name], set(trees)):
             if seen.target.startswith("kvmha.") and room(seen.target) in FEATURES - {room(name)}:
@@ -394,7 +399,8 @@ def test_there_is_one_way_to_another_node(checkout: Path) -> None:
 
 def test_there_is_no_circle_of_imports(checkout: Path) -> None:
     """Imports inside of functions count; those for the type checker never run."""
-    trees, graph = modules(checkout / "kvmha"), {}
+    trees = modules(checkout / "kvmha")
+    graph = {}
     for name, tree in trees.items():
         body = [part for part in tree.body if not isinstance(part, ast.If) or ast.unparse(part.test) != "TYPE_CHECKING"]
         graph[name] = {seen.target for seen in imports(name, ast.Module(body, []), set(trees))} - {name}

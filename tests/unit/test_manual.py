@@ -154,7 +154,8 @@ def error_of(words):
         errors.append(message)
         raise Refusal
 
-    before, main.Parser.error = main.Parser.error, refuse
+    before = main.Parser.error
+    main.Parser.error = refuse
     try:
         main.make_parser(words).parse_args(words)
     except Refusal:
@@ -270,7 +271,8 @@ def test_outputs_of_a_page_are_compared_line_by_line():
 def test_the_text_for_a_terminal_has_every_word_and_only_commands_are_wider(checkout, pages, tmp_path):
     pages.main(["text", str(tmp_path)])
     for page in checkout.glob("docs/*.md"):
-        source, text = page.read_text(), (tmp_path / f"{page.stem}.txt").read_text()
+        source = page.read_text()
+        text = (tmp_path / f"{page.stem}.txt").read_text()
         code = re.findall(r"(?m)^    .*|(?s:^```.*?^```)", source)
         wide = [line for line in text.splitlines() if len(line) > 80]
         assert [line for line in wide if not any(line[4:] in block for block in code)] == [], page.name

@@ -16,7 +16,8 @@ def test_every_module_is_found_as_python_finds_it():
     stems.remove(root)
     assert len(stems) > 100
     for stem in stems:
-        name, path = ".".join(stem.relative_to(root.parent).parts), [str(stem.parent)]
+        name = ".".join(stem.relative_to(root.parent).parts)
+        path = [str(stem.parent)]
         assert ModuleFinder().find_spec(name, path) == PathFinder.find_spec(name, path)
 
 

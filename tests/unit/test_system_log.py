@@ -74,7 +74,10 @@ def test_an_agents_line_says_which_action_of_which_resource_and_for_how_long(jou
 
 def test_the_report_of_an_action_knows_it(journal):
     class Sample(Agent):
-        name, shortdesc, longdesc, params = "FloatingIP", "", "", ()
+        name = "FloatingIP"
+        shortdesc = ""
+        longdesc = ""
+        params = ()
         actions = (Action(name="start", timeout=20),)
 
         def start(self) -> int:

@@ -76,8 +76,10 @@ def test_work_that_yields_to_guests_is_in_a_slice_beside_theirs(checkout):
     ],
 )
 def test_a_backup_by_hand_or_for_a_peer_goes_into_that_slice_and_a_service_keeps_its_processes(cgroup, is_moved):
-    host, argv = FakeHost(), background.enter_argv(os.getpid())
-    host.files["/proc/self/cgroup"], host.commands[argv] = f"{cgroup}\n".encode(), (1, "", "no bus")
+    host = FakeHost()
+    argv = background.enter_argv(os.getpid())
+    host.files["/proc/self/cgroup"] = f"{cgroup}\n".encode()
+    host.commands[argv] = (1, "", "no bus")
     background.yield_to_guests(host)
     assert host.ran == [argv] * is_moved
 
@@ -105,7 +107,8 @@ def test_a_service_that_keeps_its_runs_out_of_the_log_still_logs_why_it_fails(ch
 
 
 def test_every_timer_has_its_service_and_only_what_harms_nobody_is_on_from_the_installation(checkout):
-    timers, services = units(checkout, "timer"), units(checkout, "service")
+    timers = units(checkout, "timer")
+    services = units(checkout, "service")
     assert set(timers) <= set(services)
     assert all("WantedBy=timers.target" in text for text in timers.values())
     assert "override_dh_installsystemd:\n\n" in (checkout / "packaging/debian/rules").read_text() + "\n"

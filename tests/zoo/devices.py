@@ -59,7 +59,8 @@ class Devices:
 
     def guest_import(self):
         """Describe it as Proxmox would, with what it sees on its disks; the imported guest runs on the same bytes."""
-        other, folder = copy.copy(self), self.place.folder / "dump"
+        other = copy.copy(self)
+        folder = self.place.folder / "dump"
         other.name = other.domain = f"{self.name}-imported"
         disks = [data + bytes(-len(data) % MIB) for data in map(self.read, self.disks.values())]
         conf = re.sub(r"(?m)^(scsi0|ide2|boot|cpu|cores|smbios1|net0):.*\n", "", CONF) + "cores: 2\nboot: order=scsi0\n"

@@ -22,10 +22,12 @@ from tests.zoo.copies import Copies
 from tests.zoo.devices import Devices
 from tests.zoo.restores import Restores
 
-MIB, BLOCK = 1 << 20, 4096
+MIB = 1 << 20
+BLOCK = 4096
 
-VARIABLE, VARIABLE_AT = "kept", 0x40100
-"""Stands for a UEFI variable, in a part of their file that the firmware does not use."""
+# Stands for a UEFI variable, in a part of their file that the firmware does not use.
+VARIABLE = "kept"
+VARIABLE_AT = 0x40100
 
 FIELDS = ("options.force_stop=true", "backup.freeze=no")
 
@@ -66,7 +68,8 @@ def read_addresses(domain):
     """Return the numbers in the address of each device, by a name that stays: target, MAC address, index or count."""
     found = {}
     for device in domain.findall("devices/*[address]"):
-        target, mac = device.find("target[@dev]"), device.find("mac")
+        target = device.find("target[@dev]")
+        mac = device.find("mac")
         own = target.get("dev") if device.tag == "disk" else mac.get("address") if mac is not None else ""
         own = f"{device.get('type')} {device.get('index')}" if device.tag == "controller" else own
         name = f"{device.tag} {own or sum(each.startswith(f'{device.tag} ') for each in found)}"
@@ -79,11 +82,17 @@ class Keeper(Copies, Devices, Restores):
     """One guest, and what its disks must hold."""
 
     def __init__(self, place, animal):
-        self.place, self.animal, self.name = place, animal, animal.name
+        self.place = place
+        self.animal = animal
+        self.name = animal.name
         self.domain = shlex.quote(ElementTree.fromstring(animal.xml).findtext("name"))
         self.memory_mib = parse_memory(animal.xml).mib
-        self.pattern, self.has_variable, self.added = 0x40, False, ""
-        self.disks, self.gone_marks, self.addresses = dict(animal.disks), (), {}
+        self.pattern = 0x40
+        self.has_variable = False
+        self.added = ""
+        self.disks = dict(animal.disks)
+        self.gone_marks = ()
+        self.addresses = {}
         for node in place.nodes:
             place.sh(animal.on_nodes, node)
         # QEMU times its making of a LUKS key, and gives up if the kernel has counted no tick meanwhile.
@@ -118,7 +127,8 @@ class Keeper(Copies, Devices, Restores):
             return
         self.memory_mib += 16
         self.kvmha("guest", "set", self.name, f"memory={self.memory_mib}", "backup.every=2h")
-        before, self.stored = self.stored, self.show()
+        before = self.stored
+        self.stored = self.show()
         assert all("emory" in line for line in set(before.splitlines()) ^ set(self.stored.splitlines()))
         assert "every: 2h, freeze: no" in self.kvmha("cluster", "show").out
 
@@ -140,7 +150,8 @@ class Keeper(Copies, Devices, Restores):
         self.write()
 
     def migrate(self):
-        source, target = self.place.where(self.name), self.place.doomed
+        source = self.place.where(self.name)
+        target = self.place.doomed
         if self.is_refused("migrate", "migrate", self.name, self.place.nodes[0]):
             assert self.place.where(self.name) == source
             return
@@ -186,7 +197,8 @@ class Keeper(Copies, Devices, Restores):
         self.place.start(self.name)
 
     def stop(self):
-        node, path = self.place.where(self.name), self.running().findtext("os/nvram")
+        node = self.place.where(self.name)
+        path = self.running().findtext("os/nvram")
         if path:
             self.sh(f"printf {VARIABLE} | dd of={path} bs=1 seek={VARIABLE_AT} conv=notrunc status=none")
             self.has_variable = True
@@ -206,7 +218,8 @@ class Keeper(Copies, Devices, Restores):
 
     def console(self):
         """Connect with its screen and its serial port; of one that it lacks, the command says so."""
-        running, command = self.running(), f"timeout --foreground 120 {self.place.program} guest console {self.name}"
+        running = self.running()
+        command = f"timeout --foreground 120 {self.place.program} guest console {self.name}"
         # Ctrl+] leaves the console.
         keys = "while printf '\\035'; do sleep 0.3; done"
         for script, device, greeting, lack in (
@@ -221,7 +234,8 @@ class Keeper(Copies, Devices, Restores):
         if self.is_refused("snapshot", "snapshot", "create", self.name):
             return
         self.kvmha("snapshot", "create", self.name, "--name", "before")
-        then, definition = copy.deepcopy(self.content), self.show()
+        then = copy.deepcopy(self.content)
+        definition = self.show()
         self.write()
         self.check_guest()
         self.add_description()
@@ -290,7 +304,8 @@ class Keeper(Copies, Devices, Restores):
 
     def disk_remove(self):
         """Remove the disk that was added. Without a system, a guest releases only a SCSI disk before its next start."""
-        argv, target = ("disk", "remove", self.name, self.added), self.added
+        argv = ("disk", "remove", self.name, self.added)
+        target = self.added
         if not target.startswith("sd"):
             done = self.kvmha(*argv, "--timeout", "0", code=0 if target.startswith("hd") else 1)
             assert f"kvmha guest restart {self.name}" in done.out + done.err
@@ -302,7 +317,8 @@ class Keeper(Copies, Devices, Restores):
 
     def wait(self):
         """Start it after a guest that does not answer; it is backed up while it waits, and runs once that answers."""
-        first, state = f"{self.name}-first", f"virsh domstate --reason {self.domain}"
+        first = f"{self.name}-first"
+        state = f"virsh domstate --reason {self.domain}"
         (self.place.folder / "first.xml").write_text(diskless_definition(first))
         self.sh(f"rm -f answers; printf '#!/bin/sh\\ntest -e {FOLDER}/answers\\n' > ask; chmod +x ask")
         self.kvmha("guest", "add", f"{FOLDER}/first.xml", *FIELDS, f"service.probe={FOLDER}/ask")
@@ -322,7 +338,8 @@ class Keeper(Copies, Devices, Restores):
 
     def rename(self):
         """Rename it; it starts from the disks that it has got, and its backups go on."""
-        old, identity = self.name, self.identity()
+        old = self.name
+        identity = self.identity()
         backups = {row["id"] for row in self.ask("backup", "list", old)}
         self.kvmha("guest", "stop", old)
         self.kvmha("guest", "rename", old, f"{old}-new")
@@ -401,7 +418,8 @@ class Keeper(Copies, Devices, Restores):
         self.pattern += 1
         script = ""
         for disk in self.running().findall("devices/disk[@device='disk']"):
-            target, device = disk.find("target").get("dev"), disk.find("alias").get("name")
+            target = disk.find("target").get("dev")
+            device = disk.find("alias").get("name")
             device = f"/machine/peripheral/{device}/virtio-backend" if "virtio" in device else device
             content = self.content[target]
             for offset in (4 * MIB + self.pattern * BLOCK, len(content) - BLOCK):
@@ -421,7 +439,8 @@ class Keeper(Copies, Devices, Restores):
             self.check(target, self.read(arguments))
         if not self.place.where(self.name):
             return
-        running, animal = self.running(), self.animal
+        running = self.running()
+        animal = self.animal
         marks = (*animal.marks, *animal.own_marks, *animal.disk_marks)
         assert {mark for mark in marks if running.find(mark) is None} == set(self.gone_marks)
         assert {disk.get("dev") for disk in running.findall("devices/disk[@device='disk']/target")} == set(self.content)

@@ -81,7 +81,8 @@ class Pacemaker:
         own_properties.write(self.root, "by-corosync", {"cluster-name": "demo"})
         self.running = {}
         """The parameters with which each guest was started."""
-        self.on_patch, self._draft = lambda: None, ""
+        self.on_patch = lambda: None
+        self._draft = ""
 
     @property
     def configuration(self):
@@ -198,7 +199,8 @@ class OneNode(Host):
     python = f"env PYTHONPATH={CHECKOUT} {sys.executable}"
 
     def __init__(self, libvirt):
-        self.folder, self.pacemaker = Path(FOLDER), Pacemaker()
+        self.folder = Path(FOLDER)
+        self.pacemaker = Pacemaker()
         self._network = os.readlink(f"/proc/{libvirt.daemon.pid}/ns/net")
         for name, script in PROGRAMS.items():
             self.write(f"/usr/sbin/{name}", f"#!/bin/sh\ncd {FOLDER}\n{script}\n", 0o755)
@@ -236,7 +238,8 @@ class OneNode(Host):
         return super().run("sh", "-ec", f"cd {FOLDER}\n{script}", timeout=240).out
 
     def kvmha(self, argv, _node=None, env=()):
-        out, err = io.StringIO(), io.StringIO()
+        out = io.StringIO()
+        err = io.StringIO()
         with mock.patch.dict(os.environ, env), contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
             code = main(list(argv), self)
         return Completed(argv=argv, rc=code, out=out.getvalue(), err=err.getvalue())

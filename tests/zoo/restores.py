@@ -30,7 +30,8 @@ class Restores:
 
     def restore_all(self):
         """Lose it, and get it back from the repository as itself."""
-        identity, cluster = self.identity(), self.kvmha("cluster", "show").out.partition("cluster: ")[2].split()[0]
+        identity = self.identity()
+        cluster = self.kvmha("cluster", "show").out.partition("cluster: ")[2].split()[0]
         self.backup()
         self.remove()
         argv = ("backup", "restore", "--all", "--confirm", cluster)

@@ -156,10 +156,8 @@ def test_libvirt_finds_the_sticks_that_kvmha_finds_and_the_agent_names_what_it_l
     ids=["a disk", "as guest create", "free ports", "one address"],
 )
 def test_the_played_libvirt_gives_the_addresses_of_the_real_one(node, devices):
-    xml, libvirt = (
-        stand_in.make_stand_in(GATEWAY.format(devices=devices, machine="q35")),
-        libvirt_access.domains_at(node),
-    )
+    xml = stand_in.make_stand_in(GATEWAY.format(devices=devices, machine="q35"))
+    libvirt = libvirt_access.domains_at(node)
     with contextlib.ExitStack() as stack:
         libvirt.define(xml)
         stack.callback(libvirt.undefine, stand_in.NAME)

@@ -123,9 +123,12 @@ def test_a_download_is_whole_or_gone_and_its_password_stays_with_its_server(node
     node.write(f"{FOLDER}/system.raw", installer_iso.SYSTEM * 2048)
     node.sh("qemu-img convert -O qcow2 system.raw debian.qcow2; head -c 600000 debian.qcow2 > cut.qcow2")
     node.sh("qemu-img create -f qcow2 -F raw -b system.raw overlay.qcow2")
-    content, logins, before = node.read_bytes(f"{FOLDER}/debian.qcow2"), [], node.list_names(catalog.FOLDER)
+    content = node.read_bytes(f"{FOLDER}/debian.qcow2")
+    logins = []
+    before = node.list_names(catalog.FOLDER)
     with serve(content, logins) as mirror, serve(content, logins, mirror) as server:
-        url, texts = f"http://me:se%2Fcret7@{server}", []
+        url = f"http://me:se%2Fcret7@{server}"
+        texts = []
         for source, message in {
             f"{url}/half/a.qcow2": f"has {len(content) // 2} bytes (expected {len(content)}",
             f"{url}/none/a.qcow2?key=cret7": "cannot download: the server answers 404 Not Found",

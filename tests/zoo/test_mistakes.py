@@ -217,7 +217,8 @@ def create(node, image, disk="new.raw"):
     new = new_guest.parse(
         "new", ("memory=64", "vcpu=1", "network=none", f"image={FOLDER}/{image}", f"disk={FOLDER}/{disk}")
     )
-    described, live = cluster_yaml.parse(DESCRIPTION, "cluster.yaml"), cib.format_tree(node.pacemaker.root)
+    described = cluster_yaml.parse(DESCRIPTION, "cluster.yaml")
+    live = cib.format_tree(node.pacemaker.root)
     found = new_disk.find_disk(node, new, described, safety.query_status(node), live, is_overwritten=True)
     with new_disk.reserve(node, found):
         new_disk.fill(node, found, new.image)

@@ -59,7 +59,8 @@ class Pair:
     """The zoo's node as n1, and a second libvirt with the same files as n2."""
 
     def __init__(self, node, second):
-        self.node, self.second = node, second
+        self.node = node
+        self.second = second
         # libvirt does not know that both have the same folder.
         self.fields = (*keeper.FIELDS, "options.migrate_options=--unsafe", "options.migration_transport=tcp")
 
@@ -76,7 +77,9 @@ class Pair:
 
     def take_through(self, name):
         """Start a guest, back it up, migrate it, and stop it; return its QEMU's arguments."""
-        node, pacemaker, counter = self.node, self.node.pacemaker, kvm.Counter(FOLDER, name)
+        node = self.node
+        pacemaker = self.node.pacemaker
+        counter = kvm.Counter(FOLDER, name)
         (node.folder / "counting.xml").write_text(counter.put_into(self.read_xml(name)))
         self.kvmha("guest", "edit", name, f"{FOLDER}/counting.xml")
         node.start(name)

@@ -7,6 +7,7 @@ longer names them. A conflict that is there already stops no change.
 from __future__ import annotations
 
 import posixpath
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.facts.guest_conflicts import has_common_node
@@ -23,7 +24,6 @@ from kvmha.storage.exclusive_use import with_aliases
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -47,7 +47,8 @@ def find_objections(host: Host, before: str, after: str, *, warn: Callable[[str]
     known: tuple[Conflict, ...] = ()
     if before and (facts.conflicts or foreign):
         earlier = _gather_facts(host, before)
-        known, had = earlier.conflicts, set(_find_foreign_disks(earlier, live))
+        known = earlier.conflicts
+        had = set(_find_foreign_disks(earlier, live))
         foreign = [message for message in foreign if message not in had]
     errors: list[str] = []
     objections: list[str] = []
@@ -72,7 +73,8 @@ def _find_foreign_disks(facts: Facts, live: Cib) -> Iterator[str]:
     for guest in facts.guests:
         own = definitions.get(definition_path(guest.resource.params), GuestDefinition(path=""))
         for claim in own.claims:
-            disk, number = next(filter(None, map(by_key.get, claim.keys)), None), claim.label.removeprefix("/dev/drbd")
+            disk = next(filter(None, map(by_key.get, claim.keys)), None)
+            number = claim.label.removeprefix("/dev/drbd")
             if disk is None:
                 # A device that is there has a second key: it is a resource that was set up by hand.
                 if number.isdecimal() and int(number) in given and claim.keys == (f"/dev/drbd{number}",):
@@ -86,7 +88,7 @@ def _list_keys(disk: PoolDisk) -> tuple[str, ...]:
     """Return the keys by which claims name a disk of a pool."""
     if disk.kind == "rbd":
         return (f"rbd {disk.source}",)
-    return (*map(posixpath.normpath, list_names(disk)), *[f"device drbd{disk.minor}"] * (disk.kind == "drbd"))
+    return (*map(posixpath.normpath, list_names(disk)), *([f"device drbd{disk.minor}"] if disk.kind == "drbd" else []))
 
 
 def find_users(host: Host, text: str, path: str) -> Iterator[str]:

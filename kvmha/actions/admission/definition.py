@@ -9,6 +9,7 @@ import secrets
 import shlex
 import unicodedata
 import uuid
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import device_addresses, libvirt_access
 from kvmha.errors import UserError, cannot_read
@@ -21,7 +22,6 @@ from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.domain.new_machine import MAC_PREFIX
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -71,7 +71,8 @@ def parse(xml: str, source: str) -> Definition:
     # The text is UTF-8 by now, whatever encoding its first line had named.
     xml = domain_text.without_declaration(xml)
     try:
-        identity, memory = parse_identity(xml.encode()), parse_memory(xml)
+        identity = parse_identity(xml.encode())
+        memory = parse_memory(xml)
     except ValueError as error:
         raise UserError(f"{source}: not a guest's definition: {error} (expected libvirt's domain XML)") from None
     kind = parse_tree(xml).get("type", "")

@@ -8,6 +8,7 @@ definition, the checks of the command say so, and ``watch`` adds the addresses o
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.host import CommandError
@@ -16,14 +17,14 @@ from kvmha.tools.domain import addresses, disk_order, parse_identity, stand_in
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
     from kvmha.policy.guest import GuestIdentity
 
-LOCK, LOCK_WAIT_S = "/run/kvmha/stand-in.lock", 30.0
+LOCK = "/run/kvmha/stand-in.lock"
+LOCK_WAIT_S = 30.0
 
 STAND_IN_FILE = f"/etc/libvirt/qemu/{stand_in.NAME}.xml"
 
@@ -75,11 +76,12 @@ def _query_running(host: Host, guest: GuestIdentity) -> str:
     """Return what a guest of the cluster runs with; nothing if it is stopped, or if that cannot be asked."""
     with contextlib.suppress(CommandError):
         status = crm_mon.query(host, timeout=libvirt_access.LIBVIRT_TIMEOUT_S)
-        for resource in cib.query_document(host).records.primitives() if status is not None else ():
-            seen = status.resource(resource.id) if status and resource.params.get("domain") == guest.name else None
-            if seen is not None and seen.nodes:
-                uri = libvirt_access.node_uri(host, resource.params, seen.nodes[0])
-                return libvirt_access.connect(host, uri).live_definition(guest) or ""
+        if status is not None:
+            for resource in cib.query_document(host).records.primitives():
+                seen = status.resource(resource.id) if status and resource.params.get("domain") == guest.name else None
+                if seen is not None and seen.nodes:
+                    uri = libvirt_access.node_uri(host, resource.params, seen.nodes[0])
+                    return libvirt_access.connect(host, uri).live_definition(guest) or ""
     return ""
 
 

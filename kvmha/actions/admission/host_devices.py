@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.nodes.access import NodeAccess
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.host_devices import list_device_paths, list_usb_devices
 from kvmha.tools.linux import stat, usb_devices
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
@@ -16,7 +17,9 @@ TIMEOUT_S = 20.0
 
 def find_missing(host: Host, here: str, node: str, xml: str) -> list[str]:
     """Return them, by ssh. Raises CommandError, only for a guest that needs any."""
-    domain, access, missing = parse_tree(xml), NodeAccess(host, here), []
+    domain = parse_tree(xml)
+    access = NodeAccess(host, here)
+    missing = []
     if paths := list_device_paths(domain):
         absent = access.run(node, *stat.absent_argv(tuple(paths)), timeout=TIMEOUT_S).out.splitlines()
         missing += [path for path in paths if path in absent]

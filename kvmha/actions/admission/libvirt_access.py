@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.nodes import own_name
 from kvmha.tools import libvirt
 from kvmha.tools.libvirt import definitions
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.policy import migration_devices
@@ -11,7 +12,6 @@ from kvmha.tools.domain import devices, sizes
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.qemu import qemu_block
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import host_devices, libvirt_access, other_nodes
@@ -20,7 +21,6 @@ from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 

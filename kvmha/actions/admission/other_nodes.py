@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.guest_processes import libvirt_uri
@@ -19,7 +20,6 @@ from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.start_objects import Verdict
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -83,9 +83,13 @@ def _query_node(host: Host, node: str, params: Mapping[str, str], xml: str) -> O
     except CommandError as error:
         return OtherNode(node=node, silence=str(error))
     return OtherNode(
-        node=node, is_outdated=is_outdated, missing=missing, verdict=verdict, domain=domain,
+        node=node,
+        is_outdated=is_outdated,
+        missing=missing,
+        verdict=verdict,
+        domain=domain,
         starts_with_host=kept is not None and kept.starts_with_host,
-    )  # fmt: skip
+    )
 
 
 def _is_outdated(there: libvirt.Libvirt) -> bool:

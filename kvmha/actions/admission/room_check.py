@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import decision_journal
 from kvmha.cluster.state import cluster
 from kvmha.cluster.state.stopped_resources import simulate_until_idle
@@ -12,7 +14,6 @@ from kvmha.policy.placement import admission
 from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_simulate
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError
@@ -11,7 +13,6 @@ from kvmha.policy.program_version import parse_version
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate, pacemaker_ipc
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
 
@@ -81,7 +82,8 @@ def refuse_too_large(host: Host, live: Cib, after: str) -> None:
 def find_refused_options(host: Host, guests: Iterable[Guest], before: Cib, after: Cib) -> Iterator[str]:
     """Yield what the agent says against the new parameters of guests with options: it would not start them again."""
     for guest in guests:
-        old, new = before.resource(guest.name), after.resource(guest.name)
+        old = before.resource(guest.name)
+        new = after.resource(guest.name)
         if guest.options and new is not None and (old is None or old.params != new.params):
             refusal = crm_resource.validation_error(host, new.agent, dict(new.params), timeout=VALIDATION_TIMEOUT_S)
             if refusal is not None:

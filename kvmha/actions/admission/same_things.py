@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.secret_files import read_guest_secrets
@@ -17,7 +18,6 @@ from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
@@ -45,9 +45,16 @@ def _read_things(host: Host, xml: str) -> NodeThings:
 
 
 def find_objections(
-    host: Host, name: str, xml: str, after: str, *, here: str, online: Collection[str], previous: str = "",
+    host: Host,
+    name: str,
+    xml: str,
+    after: str,
+    *,
+    here: str,
+    online: Collection[str],
+    previous: str = "",
     planned: Collection[str] = (),
-) -> Iterator[str]:  # fmt: skip
+) -> Iterator[str]:
     """Yield the disks and secrets of a guest that differ between its nodes in the configuration ``after``.
 
     Those of its ``previous`` definition are no objection. Other nodes are asked as far as root can log in there.
@@ -68,7 +75,8 @@ def find_objections(
     if not new_places and not labels:
         return
     facts = facts_from_files(cib=after)
-    allowed, paths = facts.allowed_nodes(name), facts.mounts.leave_out(name, new_places)
+    allowed = facts.allowed_nodes(name)
+    paths = facts.mounts.leave_out(name, new_places)
     if len(allowed) < 2:
         return
     in_pools = {*planned, *(disk.source for disk in pool_disks.read(cib.parse(after)).values())}

@@ -9,13 +9,14 @@ forbid: one more tiny snapshot says to which name the backups of a UUID until it
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.disk_pieces import SECOND, ZEROS, piece_index
 from kvmha.policy.renamed_backups import Rename, find_owner, follow_renames, is_same_guest
 from kvmha.policy.stored_backups import Backup
 from kvmha.tools.restic import QUERY_LIMIT, Snapshot
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
@@ -25,16 +26,27 @@ if TYPE_CHECKING:
 FORMATS = {"kvmha-1": 1, "kvmha-2": 2}
 """The tags of backups, with the version of how a guest is laid out in them."""
 
-FORMAT, NOTE, RENAMED = "kvmha-2", "kvmha-note", "kvmha-renamed"
+FORMAT = "kvmha-2"
+NOTE = "kvmha-note"
+RENAMED = "kvmha-renamed"
 TAGS = (*FORMATS, NOTE, RENAMED)
 
-FROZEN, BY_HAND = "frozen", "by-hand"
-UUID, CHECKPOINT, CLUSTER, ORDER = "uuid=", "checkpoint=", "cluster=", "order="
-DISK, DATA, IDENTITY = "disk=", "data=", "identity="
-"""What other tags begin with. The last three have a target and a value: ``disk=vda=1073741824``."""
+FROZEN = "frozen"
+BY_HAND = "by-hand"
+UUID = "uuid="
+CHECKPOINT = "checkpoint="
+CLUSTER = "cluster="
+ORDER = "order="
+# What other tags begin with. The last three have a target and a value: disk=vda=1073741824.
+DISK = "disk="
+DATA = "data="
+IDENTITY = "identity="
 
-CONFIRMED, PROTECTED, ASIDE, STORED = "confirmed", "protected", "aside", "stored="
-"""The tags of notes."""
+# The tags of notes.
+CONFIRMED = "confirmed"
+PROTECTED = "protected"
+ASIDE = "aside"
+STORED = "stored="
 
 PULLED = "pulled="
 """In the note that confirms the copy of another site's backup: when it came."""
@@ -44,8 +56,10 @@ SINCE = "since="
 
 OLD_NAME = "from="
 
-AHEAD, UNCONFIRMED, NOT_WHOLE = "is dated in the future", "was not finished", "lacks a part of its disks"
-"""Why a backup does not count."""
+# Why a backup does not count.
+AHEAD = "is dated in the future"
+UNCONFIRMED = "was not finished"
+NOT_WHOLE = "lacks a part of its disks"
 
 
 class Catalog:
@@ -57,12 +71,14 @@ class Catalog:
         """``whole`` are the ids of backups that the cluster has recorded, which it does only with whole ones."""
         self._restic = restic
         snapshots = restic.snapshots(tags=TAGS, timeout=timeout)
-        self._now, of_all = host.wall_clock(), parse_backups(snapshots)
+        self._now = host.wall_clock()
+        of_all = parse_backups(snapshots)
         self.backups = tuple(backup for backup in of_all if guest in ("", backup.guest))
         """In the order in which they were made, also those that do not count."""
         used = {mark for backup in of_all for mark in backup.marks}
         self.stray_notes = tuple(each.id for each in snapshots if NOTE in each.tags and each.id not in used)
-        self._is_whole, self._renames = dict.fromkeys(whole, True), _parse_renames(snapshots)
+        self._is_whole = dict.fromkeys(whole, True)
+        self._renames = _parse_renames(snapshots)
 
     def of_guest(self, guest: str) -> tuple[Backup, ...]:
         """Return the backups of a guest but those that were not finished."""
@@ -178,7 +194,8 @@ def parse_backups(snapshots: Sequence[Snapshot]) -> tuple[Backup, ...]:
     notes: dict[tuple[str, int], list[Snapshot]] = {}
     for note in (snapshot for snapshot in snapshots if NOTE in snapshot.tags):
         notes.setdefault((note.host, round(note.at * 1000)), []).append(note)
-    backups, spans = [], []
+    backups = []
+    spans = []
     for snapshot in (snapshot for snapshot in snapshots if FORMATS.keys() & snapshot.tags):
         own = notes.get((snapshot.host, round(snapshot.at * 1000)), ())
         backups.append(_parse_backup(snapshot, own))
@@ -201,7 +218,8 @@ def _parse_renames(snapshots: Iterable[Snapshot]) -> list[Rename]:
 
 
 def _parse_backup(snapshot: Snapshot, notes: Sequence[Snapshot]) -> Backup:
-    tags, noted = snapshot.tags, [tag for note in notes for tag in note.tags]
+    tags = snapshot.tags
+    noted = [tag for note in notes for tag in note.tags]
 
     def by_target(prefix: str) -> dict[str, str]:
         return dict(tag[len(prefix) :].partition("=")[::2] for tag in tags if tag.startswith(prefix))

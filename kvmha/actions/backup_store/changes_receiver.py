@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import catalog, differences
 from kvmha.actions.backup_store.disk_pieces import mounted_pieces
@@ -22,7 +23,6 @@ from kvmha.storage import layers
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.restic import Differences
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
@@ -52,11 +52,19 @@ class ChangesReceiver:
     """Takes the lines of one backup. Methods raise ValueError for what cannot be used; UserError, CommandError."""
 
     def __init__(
-        self, host: Host, restic: Restic, base: Backup, disks: Mapping[str, Disk],
+        self,
+        host: Host,
+        restic: Restic,
+        base: Backup,
+        disks: Mapping[str, Disk],
         check: Callable[[Backup, Mapping[str, bytes]], object] = lambda _backup, _files: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``disks`` should hold the base; ``check`` may refuse a backup with its files before anything is stored."""
-        self._host, self._restic, self._base, self._disks, self._check = host, restic, base, disks, check
+        self._host = host
+        self._restic = restic
+        self._base = base
+        self._disks = disks
+        self._check = check
         self._files = restic.list_files(base.id)
         if base.version < 2 or not catalog.is_whole(base, self._files) or not base.disks.keys() <= disks.keys():
             raise ValueError(f"the previous backup {base.id} is incomplete, has an old format, or has other disks")
@@ -77,7 +85,8 @@ class ChangesReceiver:
         elif line.backup is not None:
             if self._stored is not None:
                 raise ValueError("the changes contain two backups")
-            self._stored, self._pieces = self._store(line.backup), []
+            self._stored = self._store(line.backup)
+            self._pieces = []
         elif self._stored is not None:
             return self._confirm(self._stored, line)
         return None
@@ -92,17 +101,29 @@ class ChangesReceiver:
         )
 
     def _store(self, sent: SentBackup) -> Received:
-        base, pieces = self._base, self._pieces
+        base = self._base
+        pieces = self._pieces
         before = {target: catalog.find_pieces(self._files, target) for target in base.disks}
-        after, told = sent_changes.plan_received(sent, pieces, base, before), sent.backup
+        after = sent_changes.plan_received(sent, pieces, base, before)
+        told = sent.backup
         if not sent.files.keys() <= MOST_BYTES.keys():
             raise ValueError("the changes contain an unknown file")
         files = {name: unpack(text, MOST_BYTES[name]) for name, text in sent.files.items()}
         backup = Backup(
-            id="", guest=base.guest, uuid=base.uuid, at=told.at, is_frozen=told.is_frozen, checkpoint=told.checkpoint,
-            disks=base.disks, version=base.version, data={target: int(size) for target, size in told.data.items()},
-            identities=told.identities, order=told.order, cluster=told.cluster, is_by_hand=told.is_by_hand,
-        )  # fmt: skip
+            id="",
+            guest=base.guest,
+            uuid=base.uuid,
+            at=told.at,
+            is_frozen=told.is_frozen,
+            checkpoint=told.checkpoint,
+            disks=base.disks,
+            version=base.version,
+            data={target: int(size) for target, size in told.data.items()},
+            identities=told.identities,
+            order=told.order,
+            cluster=told.cluster,
+            is_by_hand=told.is_by_hand,
+        )
         self._check(backup, files)
         size = sum(locate_piece(piece.index, base.disks[piece.target])[1] for piece in pieces)
         differences.refuse_full_repository(self._restic, size)
@@ -121,9 +142,11 @@ class ChangesReceiver:
         }
         paths = [frozenset(f"/{piece_path(*piece)}" for piece in side) for side in (old, new)]
         return Received(
-            backup=backup.replace(id=self._run_restic(backup, files, stamps, now)), files=files, pieces=tuple(pieces),
+            backup=backup.replace(id=self._run_restic(backup, files, stamps, now)),
+            files=files,
+            pieces=tuple(pieces),
             differences=Differences(old=paths[0], new=paths[1], bytes_added=size),
-        )  # fmt: skip
+        )
 
     def _run_restic(
         self, backup: Backup, files: dict[str, bytes], stamps: Mapping[str, Mapping[int, int]], now: int
@@ -133,9 +156,14 @@ class ChangesReceiver:
             view = GuestView(guest=backup.guest, uuid=backup.uuid, disks=disks, files=files)
             pieces = stack.enter_context(mounted_pieces(self._host, view, stamps, now))
             result = self._restic.back_up(
-                pieces.folder, host=backup.guest, at=backup.at, tags=catalog.format_tags(backup), parent=self._base.id,
-                launcher=pieces.launcher, watch=pieces.check,
-            )  # fmt: skip
+                pieces.folder,
+                host=backup.guest,
+                at=backup.at,
+                tags=catalog.format_tags(backup),
+                parent=self._base.id,
+                launcher=pieces.launcher,
+                watch=pieces.check,
+            )
             pieces.check()
         return result.id
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.zero_parts import open_reader
 from kvmha.host import CommandError
@@ -19,7 +20,6 @@ from kvmha.policy.sent_changes import (
     split_parts,
 )
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
@@ -30,9 +30,14 @@ if TYPE_CHECKING:
 
 
 def send_changes(
-    send: Say, view: GuestView, backup: Backup, plans: Mapping[str, PiecePlan], base: Backup,
-    before: Mapping[str, Collection[int]], watch: Callable[[], object],
-) -> None:  # fmt: skip
+    send: Say,
+    view: GuestView,
+    backup: Backup,
+    plans: Mapping[str, PiecePlan],
+    base: Backup,
+    before: Mapping[str, Collection[int]],
+    watch: Callable[[], object],
+) -> None:
     """Send a view whose changes count from a backup with the pieces ``before``, unless they are too many.
 
     What cannot be read is left to the backup itself, which reads the same.
@@ -52,9 +57,12 @@ def send_changes(
                     content = read(size, first)
                     data = b"".join(content[start - first : start - first + length] for start, length in written)
                     piece = SentPiece(
-                        target=disk.target, index=index, parts=tuple(written), data=pack(data),
+                        target=disk.target,
+                        index=index,
+                        parts=tuple(written),
+                        data=pack(data),
                         digest=hashlib.sha256(content).hexdigest(),
-                    )  # fmt: skip
+                    )
                     send(format_line(SentLine(piece=piece)))
         emptied = {target: tuple(sorted({*before[target]} - plan.stamps.keys())) for target, plan in plans.items()}
         files = {name: pack(content) for name, content in view.files.items()}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.cluster.description import description_text, stored_description
@@ -21,21 +22,24 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker.cib import guest_definitions, guest_part, pool_disks, site_records, target_role
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document
 
-FACTS, RESOURCE, DESCRIPTION, NEXT_DEFINITION = "facts.json", "resource.xml", "cluster.yaml", "next-start.xml"
-"""The names of the files. Backups of earlier releases have the first two."""
+# The names of the files. Backups of earlier releases have the first two.
+FACTS = "facts.json"
+RESOURCE = "resource.xml"
+DESCRIPTION = "cluster.yaml"
+NEXT_DEFINITION = "next-start.xml"
 
 FACTS_VERSION = 2
 
 
 def make_files(host: Host, document: Document, guest: str, domain: str, is_frozen: bool) -> dict[str, bytes]:
     """Return these files by name. No backup fails for one that cannot be read."""
-    live, (described, text) = document.records, _read_description(host, document)
+    live = document.records
+    (described, text) = _read_description(host, document)
     guests = [resource for resource in live.primitives() if resource.agent in GUEST_AGENTS]
     definition = _read_next_definition(host, document, guest)
     facts = {

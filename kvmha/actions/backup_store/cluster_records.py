@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
@@ -14,7 +15,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -36,8 +36,9 @@ PROOF_LIMIT_S = 1800.0
 """The same for a node that starts a guest from its backup; and how long none is started after an error, or
 after the cluster has ended one."""
 
-CREATING, PROVING = "creating_at", "proving_at"
-"""What one node does at a time, by the field of the maintenance's record that has since when."""
+# What one node does at a time, by the field of the maintenance's record that has since when.
+CREATING = "creating_at"
+PROVING = "proving_at"
 
 NOT_SET_UP = with_remedy(
     "no backups are set up",
@@ -121,7 +122,8 @@ def claim_task(host: Host, what: str, limit_s: float) -> bool:
 
     The note is void after ``limit_s`` seconds. Raises CommandError.
     """
-    now, is_free = host.wall_clock(), False
+    now = host.wall_clock()
+    is_free = False
 
     def change(values: dict[str, str]) -> dict[str, str]:
         nonlocal is_free

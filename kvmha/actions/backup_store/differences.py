@@ -9,6 +9,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import catalog, store
 from kvmha.actions.backup_store.catalog import FORMATS, NOT_WHOLE, NOTE, RENAMED, TAGS, is_finished, parse_backups
@@ -24,7 +25,6 @@ from kvmha.storage import layers
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.restic import ResticError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator
 
@@ -35,8 +35,9 @@ if TYPE_CHECKING:
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.restic import Differences, Restic, Snapshot, StoredFile
 
-RESERVE_SHARE, RESERVE_BYTES = 0.05, 10 << 30
-"""What a copy leaves free in a repository's file system, the less of both: restic needs room to remove data."""
+# What a copy leaves free in a repository's file system, the less of both: restic needs room to remove data.
+RESERVE_SHARE = 0.05
+RESERVE_BYTES = 10 << 30
 
 RENAME_GAP_S = 0.02
 """Between a note of a new name and what it follows."""
@@ -83,9 +84,10 @@ def _snapshot_error(snapshot: Snapshot) -> str:
 def find_same(backups: Iterable[Backup], backup: Backup) -> list[Backup]:
     """Return the backups that are copies of one, or its original: ids differ between repositories."""
     return [
-        each for each in backups
+        each
+        for each in backups
         if (each.made_as or each.guest) == (backup.made_as or backup.guest) and abs(each.at - backup.at) < 0.0005
-    ]  # fmt: skip
+    ]
 
 
 def refuse_full_repository(own: Restic, needed: int = 0) -> None:
@@ -101,9 +103,14 @@ def refuse_full_repository(own: Restic, needed: int = 0) -> None:
 
 
 def copy_backup(
-    host: Host, source: Restic, own: Restic, backup: Backup, *, watch: Callable[[], object] = lambda: None,
+    host: Host,
+    source: Restic,
+    own: Restic,
+    backup: Backup,
+    *,
+    watch: Callable[[], object] = lambda: None,
     say: Say = say_nothing,
-) -> Backup:  # fmt: skip
+) -> Backup:
     """Copy a backup unless it is here, have it count, and return it as ``own`` has it. Raises UserError, ResticError.
 
     A copy that was interrupted does not count, and the next call continues it.
@@ -171,10 +178,17 @@ class Comparison:
     """Two backups of one repository. restic is asked once for all disks. Methods raise ResticError."""
 
     def __init__(
-        self, restic: Restic, old: Backup | None, new: Backup, watch: Callable[[], object] = lambda: None,
+        self,
+        restic: Restic,
+        old: Backup | None,
+        new: Backup,
+        watch: Callable[[], object] = lambda: None,
         known: Differences | None = None,
-    ) -> None:  # fmt: skip
-        self._restic, self._old, self._new, self._watch = restic, old, new, watch
+    ) -> None:
+        self._restic = restic
+        self._old = old
+        self._new = new
+        self._watch = watch
         self._files: dict[str, dict[str, StoredFile]] = {}
         self.differences = known
         """What was known to who made the new one; or what restic has answered, if it was asked."""
@@ -184,7 +198,8 @@ class Comparison:
 
         Raises UserError if the new one is not whole.
         """
-        old, new = self._old, self._new
+        old = self._old
+        new = self._new
         with self._refusing():
             if is_empty or old is None or target not in old.disks:
                 return plan_change((), 0, self._list_pieces(new, target), new.disks[target])
@@ -203,14 +218,17 @@ class Comparison:
     def _list_pieces(self, backup: Backup, target: str) -> set[int]:
         if backup.id not in self._files:
             self._files[backup.id] = self._restic.list_files(backup.id)
-        files, size = self._files[backup.id], backup.disks[target]
+        files = self._files[backup.id]
+        size = backup.disks[target]
         if plan_change((), 0, parse_pieces(files, target, size), size).size != count_data(backup, target):
             raise ValueError(f"it {NOT_WHOLE}")
         return set(catalog.find_pieces(files, target))
 
     def _find_different(self, old: Backup, target: str) -> tuple[Collection[int], Collection[int]]:
         """Return the pieces of each of the backups that the other one does not have."""
-        new, old_size, new_size = self._new, old.disks[target], self._new.disks[target]
+        new = self._new
+        old_size = old.disks[target]
+        new_size = self._new.disks[target]
         if piece_size(old_size) != piece_size(new_size):
             return self._list_pieces(old, target), self._list_pieces(new, target)
         if self.differences is None:
@@ -225,10 +243,18 @@ class Comparison:
 
 
 def write_differences(
-    host: Host, restic: Restic, old: Backup | None, new: Backup, target: str, disk: Disk, *,
-    change: DiskChange | None = None, watch: Callable[[], object] = lambda: None, say: Say = say_nothing,
+    host: Host,
+    restic: Restic,
+    old: Backup | None,
+    new: Backup,
+    target: str,
+    disk: Disk,
+    *,
+    change: DiskChange | None = None,
+    watch: Callable[[], object] = lambda: None,
+    say: Say = say_nothing,
     blocks: Iterable[tuple[bytes, int]] | None = None,
-) -> None:  # fmt: skip
+) -> None:
     """Make a disk that has the old backup, or without one only zeros, that of the new one, and flush it.
 
     Both are backups of this repository. ``change`` is their comparison, if the caller has it, and ``blocks`` are the

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.catalog import NOT_WHOLE, find_pieces, is_whole
 from kvmha.actions.backup_store.stored_disks import list_rest
@@ -14,7 +15,6 @@ from kvmha.remedy import advise
 from kvmha.storage import layers
 from kvmha.tools.qemu import qemu_nbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
 
@@ -30,14 +30,22 @@ class _DifferenceError(Exception):
 
 
 def is_same_disk(
-    host: Host, restic: Restic, backup: Backup, target: str, disk: Disk, *, pieces: Collection[int] | None = None,
+    host: Host,
+    restic: Restic,
+    backup: Backup,
+    target: str,
+    disk: Disk,
+    *,
+    pieces: Collection[int] | None = None,
     say: Say = say_nothing,
-) -> bool:  # fmt: skip
+) -> bool:
     """Tell whether a disk has these pieces of a backup, or all, and no other data. Raises UserError, CommandError."""
-    files, size = restic.list_files(backup.id), backup.disks[target]
+    files = restic.list_files(backup.id)
+    size = backup.disks[target]
     if not is_whole(backup, files):
         raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE}", "run " + advise("kvmha backup verify"))
-    every, stored = set(range(count_pieces(size))), find_pieces(files, target).keys()
+    every = set(range(count_pieces(size)))
+    stored = find_pieces(files, target).keys()
     chosen = every if pieces is None else set(pieces)
     with _open(host, disk) as image:
 

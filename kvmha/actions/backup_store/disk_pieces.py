@@ -11,12 +11,12 @@ import json
 import os
 import select
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, ending_with_us
 from kvmha.policy.disk_pieces import SECOND, piece_path, piece_sizes
 from kvmha.tools.nbd import nbd_export
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -42,8 +42,11 @@ class MountedPieces:
     """The mounted pieces, and what their file system tells."""
 
     def __init__(self, host: Host, pid: int, fd: int) -> None:
-        self._host, self._pid, self._fd = host, pid, fd
-        self._rest, self._last = b"", ""
+        self._host = host
+        self._pid = pid
+        self._fd = fd
+        self._rest = b""
+        self._last = ""
         self.folder = FOLDER
         self.launcher = ("nsenter", f"--mount=/proc/{pid}/ns/mnt", "--")
         """Starts a command that sees them."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import uuid as uuids
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import stored_fields
 from kvmha.firmware import paths
@@ -11,7 +12,6 @@ from kvmha.record import Record
 from kvmha.tools.domain import boot_order, foreign_definition, moved_definition, new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
     from xml.etree import ElementTree
@@ -19,21 +19,51 @@ if TYPE_CHECKING:
     from kvmha.actions.backup_store.stored_guest import StoredGuest
 
 OF_OLD_STORAGE = (
-    "lock_time", "backup.without", "options.config", "options.domain", "options.definition", "options.backingfile",
-    "options.save_config_on_stop", "options.sync_config_on_stop",
-)  # fmt: skip
+    "lock_time",
+    "backup.without",
+    "options.config",
+    "options.domain",
+    "options.definition",
+    "options.backingfile",
+    "options.save_config_on_stop",
+    "options.sync_config_on_stop",
+)
 """Fields that say where its disks and its definition were. Nothing is lost with them."""
 
 NEVER_KEPT = ("ticket", "options.stateless")
 
 SAFE_FIELDS = (
-    "priority", "prefers", "nodes", "apart_from", "never_with", "after", "migrate", "downtime_limit", "recovery_limit",
-    "boot_time", "shutdown_time", "dirty_rate", "service.probe", "service.interval", "service.timeout", "backup.every",
-    "backup.freeze", "options.on_paused", "options.on_ioerror", "options.on_pmsuspended", "options.on_crashed",
-    "options.on_agent_silent", "options.force_stop", "options.shutdown_mode", "options.migration_mode",
-    "options.migration_schedule", "options.migration_downtime", "options.backup_on_move", "on_shutdown",
+    "priority",
+    "prefers",
+    "nodes",
+    "apart_from",
+    "never_with",
+    "after",
+    "migrate",
+    "downtime_limit",
+    "recovery_limit",
+    "boot_time",
+    "shutdown_time",
+    "dirty_rate",
+    "service.probe",
+    "service.interval",
+    "service.timeout",
+    "backup.every",
+    "backup.freeze",
+    "options.on_paused",
+    "options.on_ioerror",
+    "options.on_pmsuspended",
+    "options.on_crashed",
+    "options.on_agent_silent",
+    "options.force_stop",
+    "options.shutdown_mode",
+    "options.migration_mode",
+    "options.migration_schedule",
+    "options.migration_downtime",
+    "options.backup_on_move",
+    "on_shutdown",
     "options.on_shutdown",
-)  # fmt: skip
+)
 """Those that name no program, path or URI of a host; a probe that is a command is left out by its value."""
 
 SAFE_OPTION = re.compile(r"[\w,-]+", re.ASCII)
@@ -52,10 +82,16 @@ class AdaptedGuest(Record):
 
 
 def adapt_guest(
-    stored: StoredGuest, *, disks: Mapping[str, ElementTree.Element | None], networks: Mapping[str, str],
-    nodes: Sequence[str], is_trusted: bool, guests: Collection[str] = (), coming: Collection[str] = (),
+    stored: StoredGuest,
+    *,
+    disks: Mapping[str, ElementTree.Element | None],
+    networks: Mapping[str, str],
+    nodes: Sequence[str],
+    is_trusted: bool,
+    guests: Collection[str] = (),
+    coming: Collection[str] = (),
     has_file: Callable[[str], bool] = lambda _name: False,
-) -> AdaptedGuest:  # fmt: skip
+) -> AdaptedGuest:
     """Return a guest on these disks, by target; None leaves a disk out without a note, for checks.
 
     ``networks`` has a bridge for some bridges and networks; see ``moved_definition.with_networks``. ``nodes`` are those
@@ -63,11 +99,13 @@ def adapt_guest(
     that are ``coming`` too. ``has_file`` tells whether the new hosts have a medium or a command, and is asked only if
     the backup ``is_trusted``.
     """
-    xml, notes = boot_order.with_boot_once(stored.definition, ""), [*stored.notes, *_describe_disks(stored, disks)]
+    xml = boot_order.with_boot_once(stored.definition, "")
+    notes = [*stored.notes, *_describe_disks(stored, disks)]
     if not is_trusted:
         xml, lost = foreign_definition.keep_allowed(xml, mapped=networks)
         notes += [f"{part}: left out of the definition, as it depends on the old host" for part in lost]
-    identity, media = parse_identity(xml.encode()), {}
+    identity = parse_identity(xml.encode())
+    media = {}
     for disk in parse_disks(stored.definition):
         if disk.is_drive and disk.image.label and not (is_trusted and has_file(disk.image.label)):
             media[disk.target] = disk.image.label
@@ -101,11 +139,16 @@ def _describe_disks(stored: StoredGuest, disks: Collection[str]) -> list[str]:
 
 
 def _adapt_fields(
-    stored: StoredGuest, nodes: Sequence[str], guests: Collection[str], coming: Collection[str],
+    stored: StoredGuest,
+    nodes: Sequence[str],
+    guests: Collection[str],
+    coming: Collection[str],
     has_file: Callable[[str], bool] | None,
-) -> tuple[dict[str, str], list[str]]:  # fmt: skip
+) -> tuple[dict[str, str], list[str]]:
     """Return the fields that hold at the new home, and a note on each other one; ``has_file`` is None without trust."""
-    given, fields, notes = stored_fields.parse_assignments(stored.fields), {}, []
+    given = stored_fields.parse_assignments(stored.fields)
+    fields = {}
+    notes = []
     if set(stored.banned) & set(nodes):
         given["nodes"] = ",".join(node for node in nodes if node not in stored.banned)
     others = {*guests, *coming}

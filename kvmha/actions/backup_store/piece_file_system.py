@@ -15,11 +15,11 @@ import json
 import os
 import stat
 import sys
+from typing import TYPE_CHECKING
 
 import pyfuse3
 import trio
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
@@ -37,7 +37,9 @@ class Node:
     __slots__ = ("children", "offset", "read", "size", "stamp")
 
     def __init__(self, size: int = 0, stamp: int = 10**9) -> None:
-        self.size, self.stamp, self.offset = size, stamp, 0
+        self.size = size
+        self.stamp = stamp
+        self.offset = 0
         self.read: Callable[[int, int], bytes] | None = None
         """Gives that many bytes from an offset in the source; None for a folder."""
         self.children: dict[bytes, int] | None = None

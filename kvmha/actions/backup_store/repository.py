@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog, find_backups, protect_backup
@@ -17,7 +18,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.restic import QUERY_LIMIT, RepositoryMissingError, Restic, ResticError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -100,7 +100,8 @@ def refuse_foreign(host: Host, known: ClusterBackups, guest: str, *, override: b
 
     Returns the last of those in each repository, which are to be protected then. Raises CommandError.
     """
-    is_first, found = not known.backups.get(guest, BackupRecord()).at, []
+    is_first = not known.backups.get(guest, BackupRecord()).at
+    found = []
     for is_offsite in (False, True) if is_first and known.settings.offsite else (False,):
         restic = open_repository(host, known.settings, is_offsite=is_offsite)
         try:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.stored_pieces import read_files
 from kvmha.errors import UserError
@@ -14,7 +15,6 @@ from kvmha.policy.disk_pieces import piece_path
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.tools.domain import parse_identity
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -40,7 +40,8 @@ def find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequenc
         refuse_encrypted_bytes(
             restic, backup, [each for each in targets if each in then and then[each].image.encryption]
         )
-    uuid, objections = parse_identity(definition.encode()).uuid.lower(), []
+    uuid = parse_identity(definition.encode()).uuid.lower()
+    objections = []
     if uuid and backup.uuid and uuid != backup.uuid.lower():
         objections.append(f"backup {backup.id} is of another guest of that name: UUID {backup.uuid}, now {uuid}")
     for target in (target for target in targets if target in then and target in now):
@@ -53,7 +54,9 @@ def _by_target(host: Host, xml: str) -> dict[str, Disk]:
 
 
 def _compare(host: Host, then: Disk, now: Disk, others: Sequence[Disk]) -> Iterator[str]:
-    target, was, label = then.target, then.image.label, now.image.label
+    target = then.target
+    was = then.image.label
+    label = now.image.label
     if not _is_same(host, then, now):
         moved = "".join(f"; {was} is now {disk.target}" for disk in others if _is_same(host, then, disk))
         yield f"{target} was {was} in the backup, and is {label} now{moved}"

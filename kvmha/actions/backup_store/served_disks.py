@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.catalog import find_pieces
 from kvmha.policy.disk_pieces import piece_path, piece_size
 from kvmha.tools.nbd import nbdkit
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
@@ -23,9 +23,16 @@ MOUNT_FOLDER = "/run/kvmha/repository"
 
 @contextlib.contextmanager
 def served_disks(
-    host: Host, restic: Restic, backup: Backup, files: Mapping[str, StoredFile], sockets: Mapping[str, str], *,
-    owner: int = 0, has_labels: bool = False, has_lock: bool = True,
-) -> Iterator[Callable[[], None]]:  # fmt: skip
+    host: Host,
+    restic: Restic,
+    backup: Backup,
+    files: Mapping[str, StoredFile],
+    sockets: Mapping[str, str],
+    *,
+    owner: int = 0,
+    has_labels: bool = False,
+    has_lock: bool = True,
+) -> Iterator[Callable[[], None]]:
     """Serve disks at these sockets, by target, to a user; the caller removes their folder. Raises CommandError.
 
     Without a lock, a removal of old backups may move the data. The call that is given makes them readable again.
@@ -49,7 +56,8 @@ def served_disks(
 
 def _list_parts(backup: Backup, files: Mapping[str, StoredFile], target: str, folder: str) -> Iterator[str]:
     """Yield the files that are a disk, one after the other: its pieces, and one empty file for each gap."""
-    size, end = piece_size(backup.disks[target]), 0
+    size = piece_size(backup.disks[target])
+    end = 0
     for index in (*sorted(find_pieces(files, target)), None):
         start = backup.disks[target] if index is None else index * size
         if start > end:

@@ -6,6 +6,7 @@ Invariant: each backup names all of its data; the one before only saves reading,
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.backup_store import changes_sender
@@ -31,7 +32,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.tools.restic import IncompleteBackupError, ResticError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -53,7 +53,8 @@ class BackupRequest(Record):
     is_by_hand: bool = False
 
 
-USUAL, BY_HAND = BackupRequest(), BackupRequest(is_by_hand=True)
+USUAL = BackupRequest()
+BY_HAND = BackupRequest(is_by_hand=True)
 
 
 class Preparation(Record):
@@ -104,10 +105,16 @@ def prepare_backup(host: Host, restic: Restic, guest: str) -> Preparation:
 
 
 def store_view(
-    host: Host, restic: Restic, view: GuestView, *, watch: Callable[[], object] = lambda: None,
-    confirm: Callable[[], object] = lambda: None, request: BackupRequest = USUAL, say: Say = say_nothing,
+    host: Host,
+    restic: Restic,
+    view: GuestView,
+    *,
+    watch: Callable[[], object] = lambda: None,
+    confirm: Callable[[], object] = lambda: None,
+    request: BackupRequest = USUAL,
+    say: Say = say_nothing,
     prepared: Preparation | None = None,
-) -> tuple[Backup, BackupCost]:  # fmt: skip
+) -> tuple[Backup, BackupCost]:
     """Store a view as a backup; read what may have changed since the one before, and a part of the rest.
 
     ``watch`` is called several times a second; what it raises ends the backup at once. ``confirm`` is called when all
@@ -118,7 +125,8 @@ def store_view(
         repair_index(restic, watch)
     catalog = (prepared and prepared.catalog) or Catalog(host, restic, view.guest)
     send = prepared.send if prepared is not None else None
-    run, warnings = _Run(host, restic, view, catalog, request, watch, say, is_awaited=prepared is not None), []
+    run = _Run(host, restic, view, catalog, request, watch, say, is_awaited=prepared is not None)
+    warnings = []
     base = None if request.is_full else _find_base(restic, catalog, view, prepared or Preparation())
     try:
         backup = run.store(base, send)
@@ -190,11 +198,25 @@ class _Run:
     """Makes snapshots of one view, none of which counts yet."""
 
     def __init__(
-        self, host: Host, restic: Restic, view: GuestView, catalog: Catalog, request: BackupRequest,
-        watch: Callable[[], object], say: Say, *, is_awaited: bool,
-    ) -> None:  # fmt: skip
-        self._host, self._restic, self._view, self._watch, self._say = host, restic, view, watch, say
-        self._request, self._earlier, self._is_awaited = request, list(catalog.backups), is_awaited
+        self,
+        host: Host,
+        restic: Restic,
+        view: GuestView,
+        catalog: Catalog,
+        request: BackupRequest,
+        watch: Callable[[], object],
+        say: Say,
+        *,
+        is_awaited: bool,
+    ) -> None:
+        self._host = host
+        self._restic = restic
+        self._view = view
+        self._watch = watch
+        self._say = say
+        self._request = request
+        self._earlier = list(catalog.backups)
+        self._is_awaited = is_awaited
         self._at = math.floor((host.wall_clock() if view.at is None else view.at) / MOMENT_S) * MOMENT_S
         """Never later than what the disks show: what the loss of a site costs is counted from it."""
         self.bytes_read = self.bytes_stored = 0
@@ -232,8 +254,10 @@ class _Run:
             before=before,
             span=(base.backup.at if base is not None else 0.0, self._at),
         )
-        size, what = piece_size(disk.size), f"{self._view.guest}: looking for empty parts of {disk.target}"
-        progress, stamps = Progress(self._host, self._say, what, len(plan.unknown) * size), dict(plan.stamps)
+        size = piece_size(disk.size)
+        what = f"{self._view.guest}: looking for empty parts of {disk.target}"
+        progress = Progress(self._host, self._say, what, len(plan.unknown) * size)
+        stamps = dict(plan.stamps)
         for index, is_empty, bytes_read in find_empty_pieces(disk.source, disk.size, sorted(plan.unknown)):
             self._watch()
             progress.add(size)
@@ -243,17 +267,25 @@ class _Run:
         return plan.replace(stamps=stamps)
 
     def _describe(self, plans: Mapping[str, PiecePlan]) -> Backup:
-        view, at = self._view, round(self._at, 3)
+        view = self._view
+        at = round(self._at, 3)
         latest = max((each.order or each.at for each in self._earlier), default=0.0)
         sizes = {disk.target: piece_sizes(disk.size) for disk in view.disks}
         return Backup(
-            id="", guest=view.guest, uuid=view.uuid, at=at, is_frozen=view.frozen,
-            checkpoint=view.checkpoint, disks={disk.target: disk.size for disk in view.disks},
-            version=FORMATS[FORMAT], order=round(latest + 2 * MOMENT_S, 3) if latest >= at else 0.0,
+            id="",
+            guest=view.guest,
+            uuid=view.uuid,
+            at=at,
+            is_frozen=view.frozen,
+            checkpoint=view.checkpoint,
+            disks={disk.target: disk.size for disk in view.disks},
+            version=FORMATS[FORMAT],
+            order=round(latest + 2 * MOMENT_S, 3) if latest >= at else 0.0,
             data={target: sum(sizes[target][index] for index in plan.stamps) for target, plan in plans.items()},
             identities={disk.target: disk.identity for disk in view.disks if disk.identity},
-            cluster=name_cluster(self._host), is_by_hand=self._request.is_by_hand,
-        )  # fmt: skip
+            cluster=name_cluster(self._host),
+            is_by_hand=self._request.is_by_hand,
+        )
 
     def _run_restic(self, backup: Backup, plans: Mapping[str, PiecePlan], base: _Base | None) -> str:
         """Have restic read the pieces, and return the id of its snapshot."""
@@ -273,9 +305,14 @@ class _Run:
 
             try:
                 result = self._restic.back_up(
-                    pieces.folder, host=backup.guest, at=backup.at, tags=format_tags(backup),
-                    parent=base.backup.id if base else "", launcher=pieces.launcher, watch=check,
-                )  # fmt: skip
+                    pieces.folder,
+                    host=backup.guest,
+                    at=backup.at,
+                    tags=format_tags(backup),
+                    parent=base.backup.id if base else "",
+                    launcher=pieces.launcher,
+                    watch=check,
+                )
             except ResticError:
                 # What restic could not read has its reason there.
                 pieces.check()

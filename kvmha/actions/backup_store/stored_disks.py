@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store.catalog import AHEAD
 from kvmha.actions.backup_store.stored_pieces import STEP, PieceReader, read_files
 from kvmha.actions.command_frame.progress import Progress, say_nothing
@@ -16,7 +18,6 @@ from kvmha.storage import layers
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_nbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
 
@@ -54,9 +55,10 @@ def choose_backup(catalog: Catalog, guest: str, until: Sequence[float] = ()) -> 
 def find_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
     """Return the backup of a guest whose id begins like this, whether it counts or not. Raises UserError."""
     found = [
-        backup for backup in catalog.backups
+        backup
+        for backup in catalog.backups
         if backup.guest == guest and len(wanted) >= SHORTEST_ID and backup.id.startswith(wanted[: len(backup.id)])
-    ]  # fmt: skip
+    ]
     if len(found) != 1:
         raise UserError(
             f"{guest}: no such backup: {wanted or 'nothing'}", "see " + advise(f"kvmha backup list {guest}")
@@ -81,9 +83,15 @@ def choose_targets(backup: Backup, named: Sequence[str]) -> list[str]:
 
 
 def restore_disk(
-    host: Host, restic: Restic, backup: Backup, target: str, into: Disk | str, *,
-    watch: Callable[[], object] = lambda: None, say: Say = say_nothing,
-) -> None:  # fmt: skip
+    host: Host,
+    restic: Restic,
+    backup: Backup,
+    target: str,
+    into: Disk | str,
+    *,
+    watch: Callable[[], object] = lambda: None,
+    say: Say = say_nothing,
+) -> None:
     """Write a disk of a backup into a guest's disk, or a raw file or device, that is there and is large enough.
 
     What is the same already is not written, so that holes stay holes, and a DRBD peer gets only the differences.
@@ -113,7 +121,8 @@ def list_rest(
     """Return start and length of what may not be zeros, of the pieces that a backup lacks and behind its end."""
     sizes = piece_sizes(size)
     empty = whole_pieces([(start, min(length, size - start)) for start, length in zeros if start < size], size)
-    rest, end = [(index * sizes[0], sizes[index]) for index in sorted({*range(len(sizes))} - {*written, *empty})], size
+    rest = [(index * sizes[0], sizes[index]) for index in sorted({*range(len(sizes))} - {*written, *empty})]
+    end = size
     for start, length in (*sorted(zeros), (disk_size, 0)):
         rest += [(end, start - end)] if start > end else []
         end = max(end, start + length)
@@ -138,7 +147,8 @@ def restore_firmware(host: Host, guest: str, files: Mapping[str, bytes] | None) 
         return []
     document = cib.query_document(host)
     try:
-        params, definition = find_params(document, guest), read_definition(host, document, guest)
+        params = find_params(document, guest)
+        definition = read_definition(host, document, guest)
         return guest_files.restore_firmware(host, guest, params, definition, files).list_all()
     except UserError as error:
         # The disks are written by now.

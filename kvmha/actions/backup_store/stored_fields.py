@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config.guest_fields import FIXED, FROM_DEFINITION
 from kvmha.cluster.description import primary_role
@@ -16,7 +17,6 @@ from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_order, target_role
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -63,14 +63,16 @@ def parse_resource(content: bytes, name: str) -> StoredResource:
         "options": options,
     }
     return StoredResource(
-        fields=fields, is_stopped=target_role.is_stopped(live, resource),
+        fields=fields,
+        is_stopped=target_role.is_stopped(live, resource),
         banned=tuple(node for key, node in by_id.items() if key == f"{name}-not-on-{node}"),
-    )  # fmt: skip
+    )
 
 
 def format_fields(values: Mapping[str, object]) -> tuple[dict[str, str], list[str]]:
     """Return the valid ones of a guest's fields by their places, such as backup.every; and the places of the others."""
-    fields, unknown = {}, []
+    fields = {}
+    unknown = []
     wanted = {name: value for name, value in values.items() if name not in (*FIXED, *FROM_DEFINITION)}
     for place, text in _format_group(wanted, GUEST):
         if place == f"options.{primary_role.PARAMETER}":

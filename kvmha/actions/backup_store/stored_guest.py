@@ -11,6 +11,7 @@ import json
 import tempfile
 import uuid as uuids
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.backup_store import stored_fields
@@ -29,7 +30,6 @@ from kvmha.tools.domain import text as domain_text
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.domain.proof_definition import AGENT
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -137,21 +137,27 @@ def parse_stored_guest(backup: Backup, files: Mapping[str, bytes]) -> StoredGues
     pools = facts["pools"] if isinstance(facts.get("pools"), dict) else {}
     own_stop = (backup.made_as or backup.guest,) if resource.is_stopped else ()
     return StoredGuest(
-        backup=backup, definition=xml, fields=stored_fields.format_assignments(fields),
+        backup=backup,
+        definition=xml,
+        fields=stored_fields.format_assignments(fields),
         files={name: files[name] for name in (NVRAM, *TPM_STATES) if name in files},
         description=files.get(DESCRIPTION, b"").decode(errors="replace"),
-        probe="" if probe.startswith("/") else probe, has_agent=backup.is_frozen and has_channel,
-        cluster=_clean_name(facts.get("cluster", "")), home=_clean_name(facts["home"]) if "home" in facts else None,
-        guests=_list_names(facts.get("guests")), stopped=_list_names(facts.get("stopped")) or own_stop,
+        probe="" if probe.startswith("/") else probe,
+        has_agent=backup.is_frozen and has_channel,
+        cluster=_clean_name(facts.get("cluster", "")),
+        home=_clean_name(facts["home"]) if "home" in facts else None,
+        guests=_list_names(facts.get("guests")),
+        stopped=_list_names(facts.get("stopped")) or own_stop,
         banned=() if is_described else resource.banned,
         encrypted=tuple(
-            target for target, disk in parse_hard_disks(live).items()
+            target
+            for target, disk in parse_hard_disks(live).items()
             if target in backup.disks and any(image.encryption for image in disk.images)
         ),
         is_as_guest_sees=facts.get("version") not in (None, *range(AS_GUEST_SEES)),
         pools={target: pool for target, pool in pools.items() if isinstance(pool, str)},
         notes=(*notes, *(f"its field {place} is not understood, and is left out" for place in unknown)),
-    )  # fmt: skip
+    )
 
 
 def _unusable(backup: Backup, problem: str) -> UserError:
@@ -210,12 +216,16 @@ def _choose_definition(backup: Backup, files: Mapping[str, bytes], live: str) ->
         xml = ""
     notes: tuple[str, ...] = ()
     if not xml or parse_identity(xml.encode()).uuid not in ("", uuid) or not _has_same_disks(backup, live, xml):
-        xml, notes = live, ("changes of its definition that waited for a restart are left out",)
+        xml = live
+        notes = ("changes of its definition that waited for a restart are left out",)
     numbers = itertools.count()
     xml = domain_text.complete(
-        xml, domain_text.read_identity(live).replace(uuid=uuid), uuid=lambda: uuid, machine=lambda: "",
+        xml,
+        domain_text.read_identity(live).replace(uuid=uuid),
+        uuid=lambda: uuid,
+        machine=lambda: "",
         mac=lambda: new_machine.derive_mac(uuid, next(numbers)),
-    )[0]  # fmt: skip
+    )[0]
     if parse_identity(xml.encode()).uuid != str(uuids.UUID(uuid)):
         raise _unusable(backup, "its definition has two UUIDs")
     xml = addresses.inherit(xml, live)
@@ -228,6 +238,7 @@ def _choose_definition(backup: Backup, files: Mapping[str, bytes], live: str) ->
 
 def _has_same_disks(backup: Backup, live: str, xml: str) -> bool:
     """Tell whether a definition has each disk of the backup, and none of them under another target."""
-    then, now = parse_hard_disks(live), parse_hard_disks(xml)
+    then = parse_hard_disks(live)
+    now = parse_hard_disks(xml)
     targets = {disk.image.label: target for target, disk in now.items()}
     return all(target in now and targets.get(then[target].image.label, target) == target for target in backup.disks)

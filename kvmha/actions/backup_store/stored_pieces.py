@@ -13,6 +13,7 @@ import shutil
 import stat
 import tempfile
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.catalog import NOT_WHOLE, find_pieces, is_whole
 from kvmha.actions.command_frame.progress import Progress, say_nothing
@@ -21,7 +22,6 @@ from kvmha.policy.disk_pieces import piece_index, piece_path, piece_size
 from kvmha.policy.formats import format_count
 from kvmha.tools.restic import ResticError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
 
@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from kvmha.policy.stored_backups import Backup
     from kvmha.tools.restic import Restic
 
-ON_DISK, IN_MEMORY = "/var/tmp", "/dev/shm"
+ON_DISK = "/var/tmp"
+IN_MEMORY = "/dev/shm"
 
 LARGEST = {ON_DISK: 4 << 30, IN_MEMORY: 128 << 20}
 """Bytes of a batch. Two of them take at most half of what is free."""
@@ -67,16 +68,30 @@ class PieceReader:
     """Reads one disk of a backup."""
 
     def __init__(
-        self, host: Host, restic: Restic, backup: Backup, target: str, *, is_secret: bool = False,
-        only: Collection[int] | None = None, watch: Callable[[], object] = lambda: None, say: Say = say_nothing,
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        restic: Restic,
+        backup: Backup,
+        target: str,
+        *,
+        is_secret: bool = False,
+        only: Collection[int] | None = None,
+        watch: Callable[[], object] = lambda: None,
+        say: Say = say_nothing,
+    ) -> None:
         """What ``is_secret`` is kept in memory, and not on a disk of this machine. ``only`` are the pieces to read."""
         if target not in backup.disks:
             raise UserError(f"{backup.guest}: no disk {target} in this backup (disks: {', '.join(backup.disks)})")
-        self._host, self._restic, self._backup, self._target = host, restic, backup, target
-        self._watch, self._say, self._size = watch, say, piece_size(backup.disks[target])
+        self._host = host
+        self._restic = restic
+        self._backup = backup
+        self._target = target
+        self._watch = watch
+        self._say = say
+        self._size = piece_size(backup.disks[target])
         self._place = IN_MEMORY if is_secret else os.environ.get("TMPDIR") or ON_DISK
-        self._only, self._least_free = only, 0
+        self._only = only
+        self._least_free = 0
         self._waiting: list[Path] = []
         self.found: set[int] = set()
         """The pieces that were read; once all were, the others are zeros."""
@@ -106,10 +121,13 @@ class PieceReader:
 
     def _plan_batches(self) -> tuple[list[list[int]], int]:
         """Return the pieces of each batch, and the bytes of all; no batches if one has room for the whole disk."""
-        backup, free, count = self._backup, shutil.disk_usage(self._place).free, self.count_batch()
+        backup = self._backup
+        free = shutil.disk_usage(self._place).free
+        count = self.count_batch()
         if self._only is not None:
             # Such a backup may be another site's, with files of any size.
-            pieces, self._least_free = sorted(self._only), min(free // 8, LARGEST[IN_MEMORY])
+            pieces = sorted(self._only)
+            self._least_free = min(free // 8, LARGEST[IN_MEMORY])
             return [pieces[at : at + count] for at in range(0, len(pieces) or 1, count)], len(pieces) * self._size
         if self._target in backup.data and backup.data[self._target] <= count * self._size:
             return [], backup.data[self._target]
@@ -121,7 +139,8 @@ class PieceReader:
 
     def _fetch(self, batch: list[int] | None, folder: Path, drain: Callable[[], None]) -> list[Path]:
         """Return the files of a batch, or of the whole disk; those of the batch before are written meanwhile."""
-        backup, target = self._backup, self._target
+        backup = self._backup
+        target = self._target
         if batch is None:
             others = [f"/{other}" for other in backup.disks if other != target]
             self._restic.restore(backup.id, str(folder), without=others, watch=drain)
@@ -144,9 +163,11 @@ class PieceReader:
         self._watch()
         if shutil.disk_usage(self._place).free < self._least_free:
             raise ResticError(f"{self._place}: is full")
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         for path in waiting:
-            index, status = piece_index("/".join(path.parts[-3:])), path.lstat()
+            index = piece_index("/".join(path.parts[-3:]))
+            status = path.lstat()
             size = min(self._size, self._backup.disks[self._target] - index * self._size)
             if not stat.S_ISREG(status.st_mode) or status.st_size != size:
                 raise ResticError(

@@ -7,18 +7,19 @@ import errno
 import functools
 import os
 import stat
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.policy.disk_pieces import piece_size
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu.qemu_nbd import OpenImage
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-FIRST_STEP, LARGEST_STEP = 4 << 10, 4 << 20
-"""Bytes that are read at a time; most pieces with data show it in their first ones."""
+# Bytes that are read at a time; most pieces with data show it in their first ones.
+FIRST_STEP = 4 << 10
+LARGEST_STEP = 4 << 20
 
 
 def find_zero_parts(source: str, size: int) -> tuple[tuple[int, int], ...]:
@@ -63,15 +64,19 @@ def find_empty_pieces(source: str, disk_size: int, indexes: Sequence[int]) -> It
     size = piece_size(disk_size)
     with open_reader(source) as read:
         for index in indexes:
-            start, end = index * size, min((index + 1) * size, disk_size)
-            offset, step, is_empty = start, FIRST_STEP, True
+            start = index * size
+            end = min((index + 1) * size, disk_size)
+            offset = start
+            step = FIRST_STEP
+            is_empty = True
             while is_empty and offset < end:
                 length = min(step, end - offset)
                 try:
                     is_empty = read(length, offset) == bytes(length)
                 except (OSError, CommandError):
                     is_empty = False
-                offset, step = offset + length, min(step * 16, LARGEST_STEP)
+                offset = offset + length
+                step = min(step * 16, LARGEST_STEP)
             yield index, is_empty, offset - start
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import json
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import tasks
 from kvmha.host import CommandError
@@ -22,16 +23,18 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import attrd_updater
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from kvmha.host import Host
     from kvmha.nodes.access import NodeAccess
 
-ATTRIBUTE, FILE, FORMAT = "kvmha-claims", "/run/kvmha/claims.json", 1
+ATTRIBUTE = "kvmha-claims"
+FILE = "/run/kvmha/claims.json"
+FORMAT = 1
 
-TIMEOUT_S, POLL_S = 30.0, 0.05
+TIMEOUT_S = 30.0
+POLL_S = 0.05
 
 TIE_S = 2.0
 """Seconds for which, of two commands that see each other, that of the first node waits for the other to give way."""
@@ -75,7 +78,9 @@ class Claimant:
     """One command that wants a claim. Methods raise HeldError while another command has the guest, and CommandError."""
 
     def __init__(self, access: NodeAccess, claim: Claim) -> None:
-        self._access, self._host, self._claim = access, access.host, claim
+        self._access = access
+        self._host = access.host
+        self._claim = claim
         self._silent: set[str] = set()
 
     def check(self) -> bool:
@@ -87,7 +92,8 @@ class Claimant:
     @contextlib.contextmanager
     def hold(self) -> Iterator[None]:
         """Hold the claim."""
-        claim, is_cluster = self._claim, None
+        claim = self._claim
+        is_cluster = None
 
         def add(claims: list[Claim]) -> list[Claim]:
             self._refuse(self._find_own_rival(claims))
@@ -108,7 +114,8 @@ class Claimant:
 
     def _confirm(self) -> None:
         """Wait until the cluster has the claim, and no rival that was taken at the same time."""
-        host, since = self._host, self._host.now()
+        host = self._host
+        since = self._host.now()
         for _ in host.poll(TIMEOUT_S, POLL_S):
             published = _query_published(host) or ()
             if self._claim in published:

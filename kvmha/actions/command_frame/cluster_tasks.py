@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import claims, tasks, unfinished
 from kvmha.actions.command_frame.tasks import Task
@@ -18,7 +19,6 @@ from kvmha.remedy import advise, join
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -98,9 +98,15 @@ def _name_node(work: UnfinishedWork, node: str) -> UnfinishedWork:
 def _as_tasks(held: Iterable[Claim]) -> Iterator[Task]:
     for claim in held:
         yield Task(
-            id=claim.task, verb=claim.verb, guests=claim.guests, details="", user=claim.user, node=claim.node,
-            pid=claim.pid, started_at=claim.since,
-        )  # fmt: skip
+            id=claim.task,
+            verb=claim.verb,
+            guests=claim.guests,
+            details="",
+            user=claim.user,
+            node=claim.node,
+            pid=claim.pid,
+            started_at=claim.since,
+        )
 
 
 def _select(found: Iterable[Task], guest: str, limit: int) -> tuple[Task, ...]:

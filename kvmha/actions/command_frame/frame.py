@@ -17,6 +17,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+from typing import TYPE_CHECKING
 
 from kvmha import running_command
 from kvmha.actions.admission.author import find_author
@@ -31,7 +32,6 @@ from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim
 from kvmha.policy.secret_names import hide_logins
 from kvmha.remedy import with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
@@ -67,11 +67,20 @@ class Operation:
     """A command within its frame."""
 
     def __init__(
-        self, host: Host, task: tasks.Task, outer: Operation | None, *, is_dry_run: bool, verb: str = "",
+        self,
+        host: Host,
+        task: tasks.Task,
+        outer: Operation | None,
+        *,
+        is_dry_run: bool,
+        verb: str = "",
         guests: tuple[str, ...] = (),
-    ) -> None:  # fmt: skip
-        self._verb, self._guests = verb, guests
-        self._access, self._task, self._outer = NodeAccess(host, task.node), task, outer
+    ) -> None:
+        self._verb = verb
+        self._guests = guests
+        self._access = NodeAccess(host, task.node)
+        self._task = task
+        self._outer = outer
         self._top: Operation = outer._top if outer is not None else self
         self._stack = contextlib.ExitStack()
         self._locks: set[str] = set(outer._locks) if outer is not None else set()
@@ -151,11 +160,19 @@ class Operation:
             self._outer.release(name)
 
     def _claim(self, guests: tuple[str, ...], kind: str, wait_s: float, say: progress.Say) -> None:
-        task, host = self._top._task, self._access.host
+        task = self._top._task
+        host = self._access.host
         claim = Claim(
-            guests=guests, kind=kind, verb=task.verb, user=task.user, node=task.node, pid=task.pid,
-            since=round(host.wall_clock()), task=task.id, caller=os.environ.get(CALLER, ""),
-        )  # fmt: skip
+            guests=guests,
+            kind=kind,
+            verb=task.verb,
+            user=task.user,
+            node=task.node,
+            pid=task.pid,
+            since=round(host.wall_clock()),
+            task=task.id,
+            caller=os.environ.get(CALLER, ""),
+        )
         claimant = Claimant(self._access, claim)
         if self._may_write:
             self._stack.enter_context(lock.hold_when_free(host, claimant.hold, wait_s, say))
@@ -236,10 +253,16 @@ def _make_task(
 ) -> tasks.Task:
     author = find_author(host)
     return tasks.Task(
-        id=tasks.choose_id(host, author.node), verb=verb, guests=tuple(name[:LONGEST_WORD] for name in guests),
-        details=hide_logins(details)[:LONGEST_WORD], user=tasks.TIMER if is_background else author.name,
-        node=author.node, pid=os.getpid(), started_at=author.at, remedy=hide_logins(remedy),
-    )  # fmt: skip
+        id=tasks.choose_id(host, author.node),
+        verb=verb,
+        guests=tuple(name[:LONGEST_WORD] for name in guests),
+        details=hide_logins(details)[:LONGEST_WORD],
+        user=tasks.TIMER if is_background else author.name,
+        node=author.node,
+        pid=os.getpid(),
+        started_at=author.at,
+        remedy=hide_logins(remedy),
+    )
 
 
 def _describe(error: Exception) -> str:
@@ -250,10 +273,17 @@ def _describe(error: Exception) -> str:
 
 @contextlib.contextmanager
 def operate(
-    host: Host, verb: str, *guests: str, kind: str = CHANGE, details: str = "", remedy: str = SAME_COMMAND,
-    is_dry_run: bool = False, is_background: bool = False, wait_s: float = 0.0,
+    host: Host,
+    verb: str,
+    *guests: str,
+    kind: str = CHANGE,
+    details: str = "",
+    remedy: str = SAME_COMMAND,
+    is_dry_run: bool = False,
+    is_background: bool = False,
+    wait_s: float = 0.0,
     say: progress.Say = progress.say_nothing,
-) -> Iterator[Operation]:  # fmt: skip
+) -> Iterator[Operation]:
     """Claim guests for a command, and be its frame. A dry run is refused alike, and holds and writes nothing.
 
     Raises HeldError if another command still has one of them after ``wait_s``; ``say`` is told of the wait.

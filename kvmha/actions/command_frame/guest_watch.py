@@ -6,6 +6,8 @@ the cluster does not answer.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission.safety import query_status
 from kvmha.cluster.state import cluster_source, stopped_resources
 from kvmha.policy.cluster_snapshot import REDUCED
@@ -14,7 +16,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, promotion_constraints, rest
 from kvmha.tools.pacemaker.cib import node_status, target_role
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -24,7 +25,8 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib.node_status import OperationResult
     from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
-POLL_S, LONGEST_PAUSE_S = 0.2, 1.0
+POLL_S = 0.2
+LONGEST_PAUSE_S = 1.0
 
 CALM_S = 10.0
 """Seconds without any action of the cluster after which it is asked why a guest does not run."""
@@ -97,10 +99,14 @@ def wait_until_running(host: Host, guest: str, *, timeout: float) -> Start:
 
 
 def wait_until_stopped(
-    host: Host, guest: str, *, timeout: float, for_disks: bool = False,
+    host: Host,
+    guest: str,
+    *,
+    timeout: float,
+    for_disks: bool = False,
     on_poll: Callable[[Resource | ResourceStatus], object] = lambda _seen: None,
     until: Callable[[Resource | ResourceStatus], bool] = lambda _seen: False,
-) -> str:  # fmt: skip
+) -> str:
     """Wait while the cluster stops a guest, and return why it is not stopped; nothing if it is.
 
     With ``for_disks`` it counts as stopped only if ``obstacle`` finds no node that may write to its disks.
@@ -112,10 +118,13 @@ def wait_until_stopped(
         seen: Resource | ResourceStatus | None
         if for_disks:
             snapshot = gather_snapshot(host, guest)
-            seen, reason, may_act = snapshot.resource(guest), obstacle(snapshot, guest), snapshot.is_quorate is True
+            seen = snapshot.resource(guest)
+            reason = obstacle(snapshot, guest)
+            may_act = snapshot.is_quorate is True
         else:
             # Without quorum the cluster stops all guests.
-            seen, may_act = query_status(host).resource(guest), True
+            seen = query_status(host).resource(guest)
+            may_act = True
             reason = _describe_activity(seen) if seen is not None else ""
         if seen is not None:
             on_poll(seen)
@@ -173,7 +182,8 @@ class RunWatch:
     """
 
     def __init__(self, root: Element, guest: str, *, stops_on: str = "") -> None:
-        self._guest, self._stops_on = guest, stops_on
+        self._guest = guest
+        self._stops_on = stops_on
         self._known = self._read_actions(root)
 
     def has_run(self, root: Element) -> bool:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import shutil
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.policy.formats import format_bytes, format_duration
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -16,9 +16,11 @@ if TYPE_CHECKING:
 
     Say = Callable[[str], object]
 
-FIRST_S, INTERVAL_S = 5.0, 30.0
+FIRST_S = 5.0
+INTERVAL_S = 30.0
 
-BAR_INTERVAL_S, BAR_COLUMNS = 1.0, 20
+BAR_INTERVAL_S = 1.0
+BAR_COLUMNS = 20
 
 CLEAR_LINE = "\x1b[K"
 
@@ -46,7 +48,10 @@ class Progress:
     """The progress of one copy; nothing is shown of work that is over within seconds."""
 
     def __init__(self, host: Host, say: Say, what: str, total: int = 0) -> None:
-        self._host, self._say, self._what, self._total = host, say, what, total
+        self._host = host
+        self._say = say
+        self._what = what
+        self._total = total
         self._has_bar = say is not say_nothing and sys.stderr.isatty()
         self._begun = host.now()
         self._next = self._begun + FIRST_S
@@ -63,7 +68,9 @@ class Progress:
 
     def update(self, done: int, total: int = 0) -> None:
         """Take note of how many bytes are done, and of how many there are if that has changed."""
-        now, self.done, self._total = self._host.now(), done, total or self._total
+        now = self._host.now()
+        self.done = done
+        self._total = total or self._total
         if done >= self._total:
             clear_bar()
         if now < self._next or not self._skipped < done < self._total:

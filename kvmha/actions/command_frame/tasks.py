@@ -11,17 +11,19 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
 
-FOLDER, LOCKS, FORMAT = "/var/lib/kvmha/tasks", "/run/kvmha/tasks", 1
+FOLDER = "/var/lib/kvmha/tasks"
+LOCKS = "/run/kvmha/tasks"
+FORMAT = 1
 
 MOST_TASKS = 1000
 """How many are kept of people, and as many of timers: a timer's tasks displace none of a person."""
@@ -29,9 +31,14 @@ MOST_TASKS = 1000
 TIMER = "timer"
 """The user of background work."""
 
-RUNNING, DONE, REFUSED, FAILED, UNFINISHED, INTERRUPTED, KILLED, NODE_DIED = (
-    "running", "done", "refused", "failed", "unfinished", "interrupted", "killed", "node died"
-)  # fmt: skip
+RUNNING = "running"
+DONE = "done"
+REFUSED = "refused"
+FAILED = "failed"
+UNFINISHED = "unfinished"
+INTERRUPTED = "interrupted"
+KILLED = "killed"
+NODE_DIED = "node died"
 
 
 class Task(Record):
@@ -108,10 +115,11 @@ def write(host: Host, task: Task) -> None:
             if task.result != RUNNING:
                 # It would say for ever that its node has died.
                 host.remove(path)
-        for name in host.list_names(folder)[:-MOST_TASKS] if task.result != RUNNING else ():
-            if not is_running(host, old := name.partition(".json")[0]):
-                host.remove(f"{folder}/{name}")
-                host.remove(lock_path(old))
+        if task.result != RUNNING:
+            for name in host.list_names(folder)[:-MOST_TASKS]:
+                if not is_running(host, old := name.partition(".json")[0]):
+                    host.remove(f"{folder}/{name}")
+                    host.remove(lock_path(old))
 
 
 def remove(host: Host, task: Task) -> None:

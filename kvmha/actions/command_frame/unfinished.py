@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.policy.claims import READ
@@ -34,7 +35,6 @@ from kvmha.tools.pacemaker import absences
 from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped, own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
 
@@ -47,8 +47,9 @@ if TYPE_CHECKING:
 RENAMES = "kvmha-renames"
 """The properties of the guests whose copies have not followed yet: by the new name, the old one and the time."""
 
-NOTES, NOTE_SUFFIX = "/var/lib/kvmha/guests", ".first-boot"
-"""Where a node notes a guest that it makes outside the pools: the cluster has nothing of that one yet."""
+# Where a node notes a guest that it makes outside the pools: the cluster has nothing of that one yet.
+NOTES = "/var/lib/kvmha/guests"
+NOTE_SUFFIX = ".first-boot"
 
 MAKERS = {"create": "guest create", "clone": "guest clone", "import": "guest import", "restore": "backup restore"}
 """By the work that the record of a disk names, the verb that makes a guest on it."""
@@ -122,9 +123,13 @@ def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
     for guest, note in notes.items():
         if note.startswith(kept_stopped.SITE):
             yield UnfinishedWork(
-                guest=guest, kind=AWAY, verb="site switch", said="is kept stopped, as it has left for another site",
-                remedy=_format_way_back(guest, switched.get(guest)), order=note.removeprefix(kept_stopped.SITE),
-            )  # fmt: skip
+                guest=guest,
+                kind=AWAY,
+                verb="site switch",
+                said="is kept stopped, as it has left for another site",
+                remedy=_format_way_back(guest, switched.get(guest)),
+                order=note.removeprefix(kept_stopped.SITE),
+            )
         elif note == kept_stopped.REMOVAL:
             yield UnfinishedWork(
                 guest=guest,
@@ -155,7 +160,8 @@ def _advise_restore(live: Document, guest: str) -> str:
 
 def _read_renames(live: Document) -> Iterator[UnfinishedWork]:
     for name, note in own_properties.read(live.records, RENAMES).items():
-        guest, (old, _, at) = name.removeprefix(f"{RENAMES}-"), note.partition(" ")
+        guest = name.removeprefix(f"{RENAMES}-")
+        (old, _, at) = note.partition(" ")
         # That guest may have been removed since, and its old name given to another.
         if live.records.resource(guest) is not None:
             yield UnfinishedWork(
@@ -250,7 +256,8 @@ def remove_note(host: Host, guest: str) -> None:
 def read_notes(host: Host) -> Iterator[UnfinishedWork]:
     """Yield the guests that this node has begun to make. Only root reads their fields."""
     for file in (file for file in host.list_names(NOTES) if file.endswith(NOTE_SUFFIX)):
-        guest, command = file.removesuffix(NOTE_SUFFIX), "the same kvmha guest create with --overwrite"
+        guest = file.removesuffix(NOTE_SUFFIX)
+        command = "the same kvmha guest create with --overwrite"
         with contextlib.suppress(OSError):
             command = advise(host.read(f"{NOTES}/{file}"))
         yield UnfinishedWork(

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_config import libvirt_domains
 from kvmha.nodes import own_name
 from kvmha.record import Record
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.actions.guest_config.change import GuestChange
@@ -30,15 +31,22 @@ class Addition(Record):
 
 
 def add_planned(
-    operation: Operation, store: GuestStore, planned: GuestChange, domain: KeptDomain | None = None, *,
-    is_stopped: bool = False, is_admitted: bool = False,
-) -> Addition:  # fmt: skip
+    operation: Operation,
+    store: GuestStore,
+    planned: GuestChange,
+    domain: KeptDomain | None = None,
+    *,
+    is_stopped: bool = False,
+    is_admitted: bool = False,
+) -> Addition:
     """Check a guest, add it, and wait until it runs. Raises UserError, CommandError.
 
     ``domain`` is what libvirt on this node is to give up. With ``is_stopped`` a new guest is not started.
     """
     planned = planned.replace(is_stopped=is_stopped or planned.is_stopped)
-    host, options, name = store.host, store.options, planned.name
+    host = store.host
+    options = store.options
+    name = planned.name
     forgotten = libvirt_domains.snapshots_error(domain, own_name(host)) if domain is not None else ""
     is_changed = store.check(planned, objections=filter(None, (forgotten,)), is_admitted=is_admitted)
     if is_changed:

@@ -6,6 +6,7 @@ Invariant: the source is probed last, as that ends the block, and only if the pr
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.host import CommandError
@@ -13,7 +14,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, probes
 from kvmha.tools.pacemaker.cib import move_constraint, simulated_events, stay_constraint
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.scheduler_plan import PlannedChange

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.guest_config import guest_fields, live_description, open_disks, resource_change
@@ -24,7 +25,6 @@ from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import editor, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
@@ -75,7 +75,8 @@ class GuestChange(Record):
 
         Raises ChangedMeanwhile if somebody else changed the definition.
         """
-        stored, domain = read_definitions(root), self.definition.name
+        stored = read_definitions(root)
+        domain = self.definition.name
         if stored.get(domain) != self.previous:
             raise ChangedMeanwhile(self.name, stored.get(domain))
         cib_definitions.write(root, {**stored, domain: self.stored})
@@ -113,14 +114,21 @@ def read_definitions(root: Element) -> dict[str, StoredDefinition]:
 
 
 def plan_addition(
-    host: Host, document: Document, described: ClusterDescription | None, xml: str, assignments: Collection[str], *,
-    source: str, author: Author,
-) -> GuestChange:  # fmt: skip
+    host: Host,
+    document: Document,
+    described: ClusterDescription | None,
+    xml: str,
+    assignments: Collection[str],
+    *,
+    source: str,
+    author: Author,
+) -> GuestChange:
     """Return what adding the guest of this definition changes; ``source`` names it in messages. Raises UserError.
 
     ``described`` is the cluster's description, if it has one.
     """
-    live, stored = document.records, read_definitions(document.root)
+    live = document.records
+    stored = read_definitions(document.root)
     new = definitions.parse(xml, source)
     previous = stored.get(new.name)
     name, assignments = choose_name(live, new.name, assignments)
@@ -159,9 +167,17 @@ def choose_name(live: Cib, domain: str, assignments: Collection[str]) -> tuple[s
 
 
 def plan_update(
-    host: Host, document: Document, described: ClusterDescription | None, name: str, xml: str, *, source: str,
-    author: Author, assignments: Collection[str] = (), released: Collection[str] | None = None,
-) -> GuestChange:  # fmt: skip
+    host: Host,
+    document: Document,
+    described: ClusterDescription | None,
+    name: str,
+    xml: str,
+    *,
+    source: str,
+    author: Author,
+    assignments: Collection[str] = (),
+    released: Collection[str] | None = None,
+) -> GuestChange:
     """Return what changes if a guest of the cluster gets this definition. Raises UserError.
 
     With ``released`` the guest loses its constraints to these DRBD resources, and keeps those that QEMU may need.
@@ -212,7 +228,8 @@ def describe_cluster(
     """Return the cluster before a change of these fields of a guest, which has the disks that it is tied to."""
     base = live_description.describe(host, live) if described is None else described
     complete = live_description.with_live_disks(live_description.with_live_guests(base, live), live)
-    own, places = _find_guest(complete, name), guest_fields.assigned_places(assignments)
+    own = _find_guest(complete, name)
+    places = guest_fields.assigned_places(assignments)
     if own is not None and live.resource(name) is not None:
         own = own.replace(disks=primary_role.list_ties(live).get(name, ()))
     return (
@@ -225,15 +242,25 @@ def _find_guest(description: ClusterDescription, name: str) -> Guest | None:
 
 
 def _plan(
-    host: Host, live: Cib, description: ClusterDescription, own: Guest, new: Definition,
-    previous: StoredDefinition | None, assignments: Collection[str], *, source: str, author: Author,
+    host: Host,
+    live: Cib,
+    description: ClusterDescription,
+    own: Guest,
+    new: Definition,
+    previous: StoredDefinition | None,
+    assignments: Collection[str],
+    *,
+    source: str,
+    author: Author,
     released: Collection[str] | None = None,
-) -> GuestChange:  # fmt: skip
+) -> GuestChange:
     """Return the change to a checked definition, completed, with the fields that were given."""
     text, passwords = graphics_passwords.take_out(new.xml)
     text, notes = definitions.complete(host, text, previous.xml if previous is not None else "")
     new = definitions.parse(text, source)
-    tied, recorded, named = own.disks, open_disks.read(live), _list_named_disks(new, description)
+    tied = own.disks
+    recorded = open_disks.read(live)
+    named = _list_named_disks(new, description)
     lost = released
     if lost is None:
         # A disk that no definition has named is there for another reason, such as one below a file system.
@@ -265,22 +292,33 @@ def _plan(
     _refuse_other_size(new, guest)
     still_open = recorded.intersection(guest.disks).difference(named)
     if released is None:
-        disks, resource = tuple(dict.fromkeys((*guest.disks, *named))), live.resource(guest.name)
+        disks = tuple(dict.fromkeys((*guest.disks, *named)))
+        resource = live.resource(guest.name)
         leaving = [disk for disk in tied if disk not in disks]
         still_open = open_disks.find_open(host, resource, leaving, description.drbd) if resource else set()
         guest = guest.replace(disks=(*disks, *sorted(still_open)))
     stored = previous
     if previous is None or (previous.xml, dict(previous.passwords)) != (text, passwords):
         stored = guest_definitions.StoredDefinition(
-            xml=text, passwords=passwords, revision=1 if previous is None else previous.revision + 1,
-            changed_at=author.at, changed_by=author.name, changed_on=author.node,
-        )  # fmt: skip
+            xml=text,
+            passwords=passwords,
+            revision=1 if previous is None else previous.revision + 1,
+            changed_at=author.at,
+            changed_by=author.name,
+            changed_on=author.node,
+        )
     assert stored is not None
     return GuestChange(
-        definition=new, stored=stored, guest=guest, before=description, notes=notes, previous=previous,
-        fields=guest_fields.format_fields(assignments), still_open=tuple(sorted(still_open)),
+        definition=new,
+        stored=stored,
+        guest=guest,
+        before=description,
+        notes=notes,
+        previous=previous,
+        fields=guest_fields.format_fields(assignments),
+        still_open=tuple(sorted(still_open)),
         after=resource_change.with_guest(description, guest),
-    )  # fmt: skip
+    )
 
 
 def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:
@@ -305,8 +343,9 @@ def _list_named_disks(definition: Definition, description: ClusterDescription) -
 
 def _refuse_other_size(new: Definition, guest: Guest) -> None:
     for field, given, own, unit in (
-        ("memory", guest.memory, new.memory_mib, " MiB"), ("vcpu", guest.vcpu, new.vcpus, ""),
-    ):  # fmt: skip
+        ("memory", guest.memory, new.memory_mib, " MiB"),
+        ("vcpu", guest.vcpu, new.vcpus, ""),
+    ):
         if given not in (None, own):
             raise UserError(f"{guest.name}: {field}: {given}{unit}, but its definition says {own} (leave {field} out)")
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import yaml
 
 from kvmha.actions.guest_config.machine_fields import EXPECTED, join_units
@@ -13,7 +15,6 @@ from kvmha.cluster.description.yaml_reader import Reader, build_record
 from kvmha.errors import UserError, no_such
 from kvmha.record import Record, plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
     from typing import Any
@@ -48,8 +49,10 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
     assignments = tuple(assignments)
     base = _without_emptied(base, assignments)
     assignments = tuple(assignment for assignment in assignments if assignment not in EMPTIED)
-    document, places = _parse_assignments(assignments), assigned_places(assignments)
-    reader, changed = Reader(), _as_values(base)
+    document = _parse_assignments(assignments)
+    places = assigned_places(assignments)
+    reader = Reader()
+    changed = _as_values(base)
     # What a group lacks here it may have already.
     kept = {place[0] for place in places if len(place) > 1 and changed.get(place[0])}
     fields = tuple(
@@ -85,7 +88,8 @@ def assigned_places(assignments: Iterable[str]) -> list[tuple[str, ...]]:
 
 def format_fields(assignments: Iterable[str]) -> dict[str, str]:
     """Return valid arguments by their places, such as backup.every, in YAML's form; not what the definition says."""
-    assignments, fields = tuple(assignments), {}
+    assignments = tuple(assignments)
+    fields = {}
     for place in assigned_places(assignments):
         node = _parse_assignments(assignments)
         for name in place:

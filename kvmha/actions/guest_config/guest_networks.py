@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import parsers
 from kvmha.errors import UserError
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, choose_network, list_networks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -15,13 +16,14 @@ if TYPE_CHECKING:
 def parse_networks(subject: str, text: str) -> dict[str, str]:
     """Return the new bridge for each old one in a value of ``network=``, which may be empty. Raises UserError."""
     networks = {}
-    for item in text.split(",") if text else ():
-        old, colon, new = item.rpartition(":")
-        try:
-            networks[parsers.line(old) if colon else ANY_NETWORK] = parsers.interface(new)
-        except ValueError:
-            expected = "a bridge, none, or pairs such as br0:br20,br1:br21"
-            raise UserError(f'{subject}: network: not valid: "{item}" (expected {expected})') from None
+    if text:
+        for item in text.split(","):
+            old, colon, new = item.rpartition(":")
+            try:
+                networks[parsers.line(old) if colon else ANY_NETWORK] = parsers.interface(new)
+            except ValueError:
+                expected = "a bridge, none, or pairs such as br0:br20,br1:br21"
+                raise UserError(f'{subject}: network: not valid: "{item}" (expected {expected})') from None
     return networks
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.cluster.description import parsers
@@ -20,7 +21,6 @@ from kvmha.tools.domain.interfaces import Port
 from kvmha.tools.libvirt import hook
 from kvmha.tools.network import bridges
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
@@ -74,7 +74,7 @@ def plan_port(
     calls = [functools.partial(_find_vlan_error, access.host_of(node), port) for node in online]
     answers = store.host.call_in_parallel(calls, what="ssh", timeout=4 * bridges.TIMEOUT_S) if calls else []
     return port, [
-        f"{name}: VLAN {vlan} on {node}: {'not checked: ' * isinstance(answer, BaseException)}{answer}"
+        f"{name}: VLAN {vlan} on {node}: {'not checked: ' if isinstance(answer, BaseException) else ''}{answer}"
         for node, answer in zip(online, answers)
         if answer
     ]
@@ -83,9 +83,10 @@ def plan_port(
 def _query_kind(access: NodeAccess, bridge: str, nodes: Collection[str]) -> str:
     """Return the kind of a bridge here; where this node does not run the guest, on a node that does."""
     kind = bridges.query_kind(access.host, bridge)
-    for node in () if access.here in nodes else nodes:
-        with contextlib.suppress(CommandError):
-            kind = kind or bridges.query_kind(access.host_of(node), bridge)
+    if access.here not in nodes:
+        for node in nodes:
+            with contextlib.suppress(CommandError):
+                kind = kind or bridges.query_kind(access.host_of(node), bridge)
     return kind
 
 
@@ -112,8 +113,9 @@ def list_bridges(host: Host, live: Cib, status: ClusterStatus) -> tuple[list[Bri
             silent[node] = str(answer or "its libvirt does not list its links")
     return [
         Bridge(
-            name=name, is_open_vswitch=kind == bridges.OPEN_VSWITCH,
+            name=name,
+            is_open_vswitch=kind == bridges.OPEN_VSWITCH,
             missing_on=tuple(node for node in links if name not in links[node]),
         )
         for name, kind in bridges.list_own(host).items()
-    ], silent  # fmt: skip
+    ], silent

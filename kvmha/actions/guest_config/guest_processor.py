@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config import change, guest_fields
@@ -20,7 +21,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.processor import set_cpu, set_machine
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -84,7 +84,10 @@ class GuestNodes:
     """The nodes that may run a guest of that type, each with its processor. One that is away counts as it last was."""
 
     def __init__(self, store: GuestStore, name: str, kind: str, fields: Sequence[str]) -> None:
-        self._store, self._name, self._kind, host = store, name, kind, store.host
+        self._store = store
+        self._name = name
+        self._kind = kind
+        host = store.host
         cluster, guest = _describe_placed(store, name, fields)
         resource = store.live.records.resource(name)
         params = resource.params if resource is not None else guest_params(guest, cluster)
@@ -131,9 +134,12 @@ class GuestNodes:
                 f"{self._name}: {place}: no such model: {cpu.model}", advise("virsh cpu-models x86_64", "lists them")
             )
         # What it requires is among the lacks.
-        for feature in cpu.disabled if self._own is not None else ():
-            if not node_processors.connect(self._store.host).knows_feature(feature):
-                raise UserError(f"{self._name}: {place}: no such feature: {feature} (use libvirt's name, such as aes)")
+        if self._own is not None:
+            for feature in cpu.disabled:
+                if not node_processors.connect(self._store.host).knows_feature(feature):
+                    raise UserError(
+                        f"{self._name}: {place}: no such feature: {feature} (use libvirt's name, such as aes)"
+                    )
         if lacks:
             remedy = f"all nodes have {describe_cpu(self._compute_cpu())}, which is the default"
             self._store.refuse([f"{self._name}: {place}: {text}: {describe_lacks(lacks)} ({remedy})"])
@@ -149,7 +155,8 @@ class GuestNodes:
         return {name: names for name, names in lacks.items() if names}
 
     def _compute_cpu(self) -> Cpu:
-        nodes, baseline = list(self._nodes.values()), None
+        nodes = list(self._nodes.values())
+        baseline = None
         if self._own is not None and cluster_processor.needs_baseline(nodes):
             # It fails on the names of a later libvirt.
             with contextlib.suppress(CommandError):

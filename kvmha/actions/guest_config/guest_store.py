@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.actions.admission import (
@@ -36,7 +37,6 @@ from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
@@ -77,7 +77,8 @@ class GuestStore:
     """Whether a new guest that would start nowhere is refused, even with --override."""
 
     def __init__(self, host: Host, live: Document, options: ChangeOptions) -> None:
-        self.host, self.options = host, options
+        self.host = host
+        self.options = options
         self._warned: set[str] = set()
         for message in self.read(live):
             options.report(message)
@@ -103,9 +104,13 @@ class GuestStore:
         return guests, nodes, live.nodes, read_definitions(self.live.root)
 
     def check(
-        self, planned: GuestChange, *, objections: Iterable[str] = (), future_files: Collection[str] = (),
+        self,
+        planned: GuestChange,
+        *,
+        objections: Iterable[str] = (),
+        future_files: Collection[str] = (),
         is_admitted: bool = False,
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Tell whether there is anything to change. Raises UserError if something is against it.
 
         ``objections`` are those that the command has found itself; ``future_files`` are those that it would make.
@@ -159,7 +164,8 @@ class GuestStore:
 
     def report_definition(self, planned: GuestChange) -> None:
         """Report what a new definition has got, exposes and loses, as far as the earlier one has not."""
-        name, report = planned.name, self.options.report
+        name = planned.name
+        report = self.options.report
         previous = planned.previous or StoredDefinition(xml="")
         notes = [note for note in planned.notes if note.rpartition(" ")[2] not in previous.xml]
         if notes:
@@ -209,7 +215,9 @@ class GuestStore:
         self, planned: GuestChange, after: Document, future_files: Collection[str], is_admitted: bool
     ) -> Iterator[str]:
         """Yield what speaks against a change and can be overridden. Raises UserError for anything else."""
-        name, before, options = planned.name, self.live, self.options
+        name = planned.name
+        before = self.live
+        options = self.options
         if planned.previous is not None:
             # A new revision would let the guest start from them.
             marks = left_disks.select(left_disks.find_newer(self.host, planned.previous), planned.stored.xml)
@@ -244,22 +252,34 @@ class GuestStore:
         self, planned: GuestChange, after: Document, future_files: Collection[str] = ()
     ) -> Iterator[str]:
         """Yield what the nodes have against a changed guest. Raises UserError for what cannot be overridden."""
-        name, before, options = planned.name, self.live, self.options
+        name = planned.name
+        before = self.live
+        options = self.options
         resource = after.records.resource(name)
         yield from node_objections.find_objections(
-            self.host, name, planned.definition, resource.params if resource is not None else {},
-            here=safety.own_node(self.host, self.status), nodes=safety.list_online(self.status, planned.guest.nodes),
-            unreachable=set(), warn=options.warn, future_files=future_files,
+            self.host,
+            name,
+            planned.definition,
+            resource.params if resource is not None else {},
+            here=safety.own_node(self.host, self.status),
+            nodes=safety.list_online(self.status, planned.guest.nodes),
+            unreachable=set(),
+            warn=options.warn,
+            future_files=future_files,
             is_changed=planned.stored != planned.previous or before.records.resource(name) is None,
-        )  # fmt: skip
+        )
         earlier = next((guest for guest in planned.before.guests if guest.name == name), planned.guest)
         yield from same_things.find_objections(
-            self.host, name, planned.stored.xml, after.text,
-            here=safety.own_node(self.host, self.status), online=safety.list_online(self.status),
+            self.host,
+            name,
+            planned.stored.xml,
+            after.text,
+            here=safety.own_node(self.host, self.status),
+            online=safety.list_online(self.status),
             previous=planned.previous.xml if planned.previous and earlier.nodes == planned.guest.nodes else "",
             # Only a new guest gets a file outside the pools.
             planned=future_files if planned.previous else (),
-        )  # fmt: skip
+        )
 
     def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:
         """Return where a change would leave a guest without a node, now or after the loss of one."""
@@ -277,9 +297,14 @@ class GuestStore:
 
 @contextlib.contextmanager
 def claim_guests(
-    host: Host, options: ChangeOptions, *names: str, kind: str = CHANGE, details: str = "", remedy: str = SAME_COMMAND,
+    host: Host,
+    options: ChangeOptions,
+    *names: str,
+    kind: str = CHANGE,
+    details: str = "",
+    remedy: str = SAME_COMMAND,
     order: str = "",
-) -> Iterator[tuple[Operation, GuestStore]]:  # fmt: skip
+) -> Iterator[tuple[Operation, GuestStore]]:
     """Be the frame of a command on these guests, and give the cluster as it is once they are claimed."""
     with operate(
         host, options.command, *names, kind=kind, details=details, remedy=remedy, is_dry_run=options.is_dry_run

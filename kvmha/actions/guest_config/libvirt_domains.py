@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.admission.libvirt_access import LIBVIRT_URI, domains_at
@@ -12,7 +13,6 @@ from kvmha.nodes import own_name
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import forgets_tpm
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.libvirt.definitions import KeptDomain

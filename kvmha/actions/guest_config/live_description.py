@@ -7,6 +7,7 @@ apart, or places them, is read: a change is then the difference between two desc
 from __future__ import annotations
 
 from collections import Counter
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import pool_resources, primary_role
 from kvmha.cluster.description.configuration.settings import APART
@@ -16,7 +17,6 @@ from kvmha.cluster.description.yaml_reader import build_record, defaults
 from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import guest_order, is_true, pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from typing import Any

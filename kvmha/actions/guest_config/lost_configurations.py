@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, PRIMARY_AGENT
@@ -12,7 +13,6 @@ from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import guest_definitions, own_properties, pool_disks
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document

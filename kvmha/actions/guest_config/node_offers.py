@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config import change
@@ -13,7 +14,6 @@ from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.libvirt.capabilities import Capabilities, Offer
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -44,7 +44,8 @@ def _with_hyperv(store: GuestStore, name: str, xml: str, offers: Mapping[str, Of
 
 def _query_offers(store: GuestStore, name: str, xml: str, fields: Sequence[str]) -> dict[str, Offer]:
     """Return the offers of the nodes that may run the guest; warn of those that give none."""
-    host, bare = store.host, new_machine.with_storage(xml, dict.fromkeys(disk.target for disk in parse_disks(xml)))
+    host = store.host
+    bare = new_machine.with_storage(xml, dict.fromkeys(disk.target for disk in parse_disks(xml)))
     planned = change.plan_addition(
         host, store.live, store.described, bare, fields, source=name, author=store.options.author
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.cluster.facts.records import GUEST_AGENTS
@@ -18,7 +19,6 @@ from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
@@ -51,7 +51,9 @@ class History:
 
     def __init__(self, host: Host, uris: Mapping[str, str], warn: Callable[[str], object]) -> None:
         """``uris`` say where the libvirt of the other nodes is reached; ``warn`` is told which does not answer."""
-        self._host, self._uris, self._warn = host, uris, warn
+        self._host = host
+        self._uris = uris
+        self._warn = warn
         self._configurations: tuple[OldConfiguration, ...] | None = None
 
     def configurations(self) -> tuple[OldConfiguration, ...]:
@@ -160,7 +162,8 @@ def follow_disks(revisions: tuple[StoredDefinition, ...], old: StoredDefinition)
 
     An earlier image lacks what the guest has written after a snapshot. What a person edited is not followed.
     """
-    xml, newer = old.xml, revisions[: revisions.index(old) + 1][::-1]
+    xml = old.xml
+    newer = revisions[: revisions.index(old) + 1][::-1]
     for before, after in zip(newer, newer[1:]):
         if _has_moved_disks(after):
             here = parse_lasting_disks(xml)
@@ -170,7 +173,8 @@ def follow_disks(revisions: tuple[StoredDefinition, ...], old: StoredDefinition)
                 if disk in here and here[disk].image.label == source
             ]
             xml = disk_sources.move_disks(xml, after.xml, moved)
-            for disk in moved if after.changed_by.endswith(MOVED) else ():
-                storage = disk_elements.find_element(after.xml, disk)
-                xml = xml if storage is None else disk_elements.replace_storage(xml, disk, storage)
+            if after.changed_by.endswith(MOVED):
+                for disk in moved:
+                    storage = disk_elements.find_element(after.xml, disk)
+                    xml = xml if storage is None else disk_elements.replace_storage(xml, disk, storage)
     return xml

@@ -6,6 +6,8 @@ node fenced. The configuration names these disks, so that their ties can go once
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.cluster.description.guest_sizes import DRBD_DEVICE, drbd_resource
 from kvmha.cluster.state.guest_processes import read_identity
@@ -15,7 +17,6 @@ from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 

@@ -11,6 +11,7 @@ import functools
 import hashlib
 import time
 import uuid
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import conflicts, definition, libvirt_access, safety
 from kvmha.actions.guest_config import change, guest_fields
@@ -26,7 +27,6 @@ from kvmha.remedy import advise
 from kvmha.tools.domain import new_machine
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
     from typing import NoReturn
@@ -76,18 +76,23 @@ class PoolGuest:
     """One run of such a command. Its methods are called in their order here, within the guest's claim."""
 
     def __init__(
-        self, operation: Operation, store: GuestStore, name: str, work: str, arguments: Iterable[str],
+        self,
+        operation: Operation,
+        store: GuestStore,
+        name: str,
+        work: str,
+        arguments: Iterable[str],
         fields: Sequence[str],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``arguments`` tell this command from others; ``fields`` are those of them that cluster.yaml has."""
-        self.operation, self.store, self.host, self.options, self.name = (
-            operation,
-            store,
-            store.host,
-            store.options,
-            name,
-        )
-        self._work, self._arguments, self._fields = work, sorted(arguments), fields
+        self.operation = operation
+        self.store = store
+        self.host = store.host
+        self.options = store.options
+        self.name = name
+        self._work = work
+        self._arguments = sorted(arguments)
+        self._fields = fields
         self._orders: Sequence[DiskOrder] = ()
         self._filled = FILLED + _digest(self._arguments)
         self._source = self._order = ""
@@ -193,17 +198,22 @@ class PoolGuest:
         self._orders = orders
         unfinished = self.pools.find_unfinished(self.name, self._work)
         is_filled = any((disk.state, disk.origin) == (MADE, self._filled) for disk in unfinished)
-        disks, needed = [], dict[str, int]()
+        disks = []
+        needed = dict[str, int]()
         for order in orders:
             storage = self.pools.storage(order.pool)
-            pool, here = storage.pool.name, self.pools.access.here
+            pool = storage.pool.name
+            here = self.pools.access.here
             if here not in storage.nodes:
                 remedy = advise_again(f"run the command there: ssh {storage.nodes[0]}", node=storage.nodes[0])
                 raise UserError(f"{self.name}: pool {pool} is on {', '.join(storage.nodes)}, not on {here}", remedy)
             needed[pool] = needed.get(pool, 0) + order.needed
             origin = self._filled if is_filled else order.origin
-            disks.append(self.pools.plan(self.name, order.target, order.size, work=self._work, pool=pool,
-                                         origin=origin, needed=needed[pool]))  # fmt: skip
+            disks.append(
+                self.pools.plan(
+                    self.name, order.target, order.size, work=self._work, pool=pool, origin=origin, needed=needed[pool]
+                )
+            )
         self.disks = tuple(disks)
 
     @property
@@ -259,7 +269,8 @@ class PoolGuest:
 
     def reserve(self) -> None:
         """Clear away what earlier runs have left and is of no use, and reserve the disks."""
-        planned, is_changed = {disk.id for disk in self.disks}, False
+        planned = {disk.id for disk in self.disks}
+        is_changed = False
         for disk in self.pools.find_unfinished(self.name, self._work):
             # A copy that was not made yet may have captured an earlier moment.
             if disk.id in planned and (self.is_filled or (disk.state == MAKING and not disk.origin)):

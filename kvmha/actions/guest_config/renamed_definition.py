@@ -8,19 +8,20 @@ copies that all nodes keep by UUID.
 from __future__ import annotations
 
 import html
+from typing import TYPE_CHECKING
 
 from kvmha.firmware.paths import NVRAM, NVRAM_FOLDER, find_local_paths, parse_paths
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
 
 def rename(host: Host, xml: str, name: str) -> str:
     """Return a definition with another name."""
-    identity, path = parse_identity(xml.encode()), parse_paths(xml).get(NVRAM, "")
+    identity = parse_identity(xml.encode())
+    path = parse_paths(xml).get(NVRAM, "")
     if path.startswith(f"{NVRAM_FOLDER}/{identity.name}_VARS.") and NVRAM in find_local_paths(host, xml):
         path = f"{NVRAM_FOLDER}/{identity.uuid}_VARS.{path.rpartition('.')[2]}"
     return _with_name(xml, name, path)

@@ -6,6 +6,8 @@ described there. What neither of them mentions stays as it is.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import primary_role, render
 from kvmha.cluster.description.configuration import GUESTS_BEFORE_DEVICES
 from kvmha.cluster.description.configuration.resources import disk_constraints
@@ -13,7 +15,6 @@ from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import applied_digests, difference, editor, merge
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription, Guest
     from kvmha.tools.pacemaker.cib import Element

@@ -7,6 +7,7 @@ of such a node for stopped, and would start them a second time.
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.nodes import lock
 from kvmha.policy.protection.node_points import RESTART_MARK
@@ -15,7 +16,6 @@ from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import editor, node_status
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 import hashlib
 import os
 import stat
+from typing import TYPE_CHECKING
 
 from kvmha.storage.disks import read_chain
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.alert import frozen_guest
 from kvmha.host import CommandError
@@ -11,7 +12,6 @@ from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.backup import thaw_later_argv
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.guest import GuestIdentity
@@ -37,7 +37,10 @@ class FrozenGuest:
     was_frozen = False
 
     def __init__(self, host: Host, libvirt: GuestBackup, guest: GuestIdentity, uri: str) -> None:
-        self._host, self._libvirt, self._guest, self._uri = host, libvirt, guest, uri
+        self._host = host
+        self._libvirt = libvirt
+        self._guest = guest
+        self._uri = uri
         self._count: int | None = None
         self._since = 0.0
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
@@ -16,7 +17,6 @@ from kvmha.record import Record
 from kvmha.storage import guest_user
 from kvmha.tools.domain import parse_identity
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -83,7 +83,8 @@ def restore_firmware(
     host: Host, guest: str, params: Mapping[str, str], definition: str, files: Mapping[str, bytes]
 ) -> FirmwareNotes:
     """Make a backup's variables and TPM those of a stopped guest. Raises OSError, CommandError."""
-    wanted, local = paths.parse_paths(definition), paths.find_local_paths(host, definition)
+    wanted = paths.parse_paths(definition)
+    local = paths.find_local_paths(host, definition)
     restored = {name: files[name] for name in wanted if name in files}
     notes = FirmwareNotes(restored=(f"{paths.describe(restored)} restored",) if restored else ())
     if lacking := wanted.keys() - restored.keys():

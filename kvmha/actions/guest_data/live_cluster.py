@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_data.guest_view import ViewError
 from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
 from kvmha.cluster.state import node_facts
@@ -14,7 +16,6 @@ from kvmha.policy.own_constraints import DISK_COPY, MOVE
 from kvmha.tools.pacemaker.cib import guest_definitions
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -60,10 +61,8 @@ def find_params(document: Document, guest: str) -> Mapping[str, str]:
 
 def read_definition(host: Host, document: Document, guest: str) -> str:
     """Return the definition that a guest is started from. Raises UserError, ViewError."""
-    path, kept = (
-        definition_path(find_params(document, guest)),
-        node_facts.name_kept_definitions(guest_definitions.read(document.root)),
-    )
+    path = definition_path(find_params(document, guest))
+    kept = node_facts.name_kept_definitions(guest_definitions.read(document.root))
     if path in kept:
         return kept[path].decode()
     try:

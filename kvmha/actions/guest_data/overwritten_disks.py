@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import guest_watch
@@ -30,7 +31,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks
 from kvmha.tools.qemu import qemu_nbd, qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
@@ -74,7 +74,8 @@ def find_guest_disks(
 def check_before_stop(host: Host, guest: str, targets: Mapping[str, int]) -> None:
     """Raise the UserError that ``find_guest_disks`` would raise ``without_layers`` once the guest has stopped."""
     snapshot = guest_watch.gather_snapshot(host, guest)
-    resource, runs_here = snapshot.resource(guest), False
+    resource = snapshot.resource(guest)
+    runs_here = False
     if resource is not None and resource.is_managed:
         stopped = resource.replace(nodes=(), pending="", target_role="Stopped")
         snapshot = snapshot.replace(
@@ -82,8 +83,9 @@ def check_before_stop(host: Host, guest: str, targets: Mapping[str, int]) -> Non
         )
         runs_here = bool(resource.nodes or resource.pending)
     images = _check_guest(host, snapshot, guest, targets, runs_here=runs_here)
-    for target, size in () if runs_here else targets.items():
-        _open_disk(host, target, _strip_layers(host, images[target]), size)
+    if not runs_here:
+        for target, size in targets.items():
+            _open_disk(host, target, _strip_layers(host, images[target]), size)
 
 
 def _strip_layers(host: Host, disk: Disk) -> Disk:
@@ -98,9 +100,14 @@ def refuse_running(host: Host, snapshot: ClusterSnapshot, guest: str) -> None:
 
 
 def _refuse_running(
-    host: Host, snapshot: ClusterSnapshot, guest: str, params: Mapping[str, str], identity: GuestIdentity, *,
+    host: Host,
+    snapshot: ClusterSnapshot,
+    guest: str,
+    params: Mapping[str, str],
+    identity: GuestIdentity,
+    *,
     runs_here: bool,
-) -> None:  # fmt: skip
+) -> None:
     reason = stop_error(snapshot, guest)
     if reason:
         raise UserError(f"{guest}: " + reason)
@@ -116,7 +123,8 @@ def _check_guest(
 ) -> dict[str, Disk]:
     """Return the guest's disks by target. Raises UserError if it may run, or these targets cannot be restored."""
     document = cib.query_document(host)
-    params, definition = find_params(document, guest), read_definition(host, document, guest)
+    params = find_params(document, guest)
+    definition = read_definition(host, document, guest)
     identity = parse_identity(definition.encode())
     _refuse_running(host, snapshot, guest, params, identity, runs_here=runs_here)
     _refuse_saved_memory(host, guest, params.get("snapshot", ""), identity.name)
@@ -164,9 +172,10 @@ def _refuse_running_elsewhere(
 
 def _refuse_saved_memory(host: Host, guest: str, folder: str, name: str) -> None:
     """Raise UserError if the guest would go on from a memory that does not fit other disks."""
-    for path in (f"{folder}/{name}.state", f"{folder}/{name}.state.new") if folder else ():
-        if host.exists(path):
-            raise UserError(f"{guest}: its saved memory would not match a restored disk (remove {path} first)")
+    if folder:
+        for path in (f"{folder}/{name}.state", f"{folder}/{name}.state.new"):
+            if host.exists(path):
+                raise UserError(f"{guest}: its saved memory would not match a restored disk (remove {path} first)")
 
 
 def _is_active(host: Host, uri: str, identity: GuestIdentity) -> bool:
@@ -269,7 +278,8 @@ def write_disks(
     ``write`` raises UserError only before it writes to its disk. Raises UserError, CommandError.
     """
     refuse_locked(host, disks)
-    had_changed, watch = operation.has_changed, stopped_disks.StartWatch(host, guest, is_restore=True)
+    had_changed = operation.has_changed
+    watch = stopped_disks.StartWatch(host, guest, is_restore=True)
     before = cib.query_document(host).root
     note = kept_stopped.read_stop_note(before, guest)
     try:

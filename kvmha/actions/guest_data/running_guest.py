@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.guest_identity import effective_params, read_guest_identity
@@ -11,12 +12,15 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain.definition import parse_domain
 from kvmha.tools.libvirt import LibvirtError, domain_log
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Cib
 
-SHUTDOWN, POWER_CUT, SAVED, CRASHED, UNKNOWN = "shutdown", "power-cut", "saved", "crashed", "unknown"
+SHUTDOWN = "shutdown"
+POWER_CUT = "power-cut"
+SAVED = "saved"
+CRASHED = "crashed"
+UNKNOWN = "unknown"
 
 ENDINGS = {"shutdown": SHUTDOWN, "destroyed": POWER_CUT, "saved": SAVED, "crashed": CRASHED}
 """By the reason in libvirt's log."""
@@ -34,13 +38,16 @@ class RunningGuest:
     """One run of a guest."""
 
     def __init__(self, host: Host, live: Cib, name: str, node: str) -> None:
-        self._host, self._uri = host, libvirt_access.node_uri(host, effective_params(live, name), node)
-        self._identity, self._number = find_identity(host, live, name), None
+        self._host = host
+        self._uri = libvirt_access.node_uri(host, effective_params(live, name), node)
+        self._identity = find_identity(host, live, name)
+        self._number = None
         with contextlib.suppress(CommandError):
             libvirt = libvirt_access.connect(host, self._uri)
             domain = libvirt.domain(self._identity)
             if domain is not None:
-                self._identity, self._number = domain.identity, libvirt.number(domain.identity)
+                self._identity = domain.identity
+                self._number = libvirt.number(domain.identity)
 
     def cut_power(self) -> None:
         """End the guest at once; one that has ended, or was started again, is left alone. Raises CommandError."""
@@ -68,7 +75,8 @@ class RunningGuest:
         """
         if self._number is None:
             return UNKNOWN
-        path, limit = domain_log.log_path(self._identity.name), libvirt_access.LIBVIRT_TIMEOUT_S
+        path = domain_log.log_path(self._identity.name)
+        limit = libvirt_access.LIBVIRT_TIMEOUT_S
         try:
             tail = libvirt_access.connect(self._host, self._uri).read_file_tail(
                 path, domain_log.TAIL_BYTES, limit=limit

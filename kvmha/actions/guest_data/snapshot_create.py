@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import secrets
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.thin_replicas import NotThinError
@@ -16,7 +17,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools.block import lvm
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
@@ -40,7 +40,9 @@ class SnapshotMaker:
     """Makes one snapshot. A node on which a step fails is left out, and the others continue."""
 
     def __init__(self, host: Host, nodes: Mapping[str, Host], disks: Sequence[ReplicatedDisk]) -> None:
-        self._host, self.nodes, self.disks = host, nodes, disks
+        self._host = host
+        self.nodes = nodes
+        self.disks = disks
         self._generations: dict[str, list[str]] = {}
         self.origins: dict[str, dict[str, ThinVolume]] = {}
         """By node that takes part, the volumes below the disks."""
@@ -83,9 +85,12 @@ class SnapshotMaker:
         return NewSnapshot(snapshot=snapshot, nodes=tuple(self.origins), is_identical=False)
 
     def create(
-        self, guest: str, kind: str, frozen: FrozenGuest | None,
+        self,
+        guest: str,
+        kind: str,
+        frozen: FrozenGuest | None,
         create_images: Callable[[DiskSnapshot], str] = lambda _snapshot: "",
-    ) -> NewSnapshot:  # fmt: skip
+    ) -> NewSnapshot:
         """Make it. Raises NotThinError if no node could ever have it, and CommandError if none has it now.
 
         ``create_images`` makes its part within images, and returns the first disk of that.

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.disk_snapshots import DiskSnapshot
 from kvmha.record import Record
 from kvmha.tools.block import lvm
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -16,7 +17,8 @@ if TYPE_CHECKING:
 FORMAT = "kvmha-snapshot-1"
 """The tag of our volumes, with the version of the other tags."""
 
-COMPLETE, FROZEN = "complete", "frozen"
+COMPLETE = "complete"
+FROZEN = "frozen"
 
 
 class StoredSnapshot(Record):
@@ -36,7 +38,8 @@ def find_snapshots(host: Host, guest: str = "") -> dict[str, StoredSnapshot]:
         if FORMAT not in tags or guest not in ("", tags.get("guest")):
             continue
         try:
-            snapshot, target = _parse_tags(tags), tags["target"]
+            snapshot = _parse_tags(tags)
+            target = tags["target"]
         except (KeyError, ValueError):
             # Somebody has changed its tags: it is no longer ours.
             continue

@@ -6,6 +6,7 @@ The cluster is asked before, meanwhile and at the end. Nothing keeps it from sta
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import guest_watch, unfinished
 from kvmha.actions.guest_data.disk_identity import identify_stopped
@@ -20,7 +21,6 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_nbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
@@ -33,16 +33,22 @@ QUERY_INTERVAL = 5.0
 
 @contextlib.contextmanager
 def open_stopped_view(
-    host: Host, guest: str, definition: str, *, without: tuple[str, ...] = (), params: Mapping[str, str] | None = None,
+    host: Host,
+    guest: str,
+    definition: str,
+    *,
+    without: tuple[str, ...] = (),
+    params: Mapping[str, str] | None = None,
     base: str | None = None,
-) -> Iterator[tuple[GuestView, Callable[..., None]]]:  # fmt: skip
+) -> Iterator[tuple[GuestView, Callable[..., None]]]:
     """Give a view of a stopped guest, as ``open_running_view`` does of a running one.
 
     ``params`` are those of its resource, which say how the other nodes are reached; ``base`` is the id of its last
     backup. Raises ViewInterruptedError if the guest runs; CommandError.
     """
     watch = StartWatch(host, guest)
-    identity, at = parse_identity(definition.encode()), host.wall_clock()
+    identity = parse_identity(definition.encode())
+    at = host.wall_clock()
     _refuse_writers(host, guest)
     read = {target: disk for target, disk in parse_hard_disks(definition).items() if target not in without}
     # A dry run promotes no replica, and so cannot open one.
@@ -90,8 +96,11 @@ class StartWatch:
     """Looks whether any node has started the guest, or begins to; and for a backup, whether its disks are restored."""
 
     def __init__(self, host: Host, guest: str, *, is_restore: bool = False) -> None:
-        self._host, self._guest, self._is_restore = host, guest, is_restore
-        self._runs, self._next = guest_watch.RunWatch(self._read_cluster(), guest), host.now() + QUERY_INTERVAL
+        self._host = host
+        self._guest = guest
+        self._is_restore = is_restore
+        self._runs = guest_watch.RunWatch(self._read_cluster(), guest)
+        self._next = host.now() + QUERY_INTERVAL
 
     def _read_cluster(self) -> Element:
         live = cib.query_document(self._host)

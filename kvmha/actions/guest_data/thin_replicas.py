@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha import DRBD_MAJOR
 from kvmha.actions.pools import held_disks
@@ -17,7 +18,6 @@ from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.drbd import commands, generation
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -27,8 +27,9 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 30.0
 
-WRITE_FIELDS, IN_FLIGHT_FIELD = (4, 6, 11, 13), 8
-"""In /sys/block/*/stat: requests and sectors that were written and discarded; requests that are not finished."""
+# In /sys/block/*/stat: requests and sectors that were written and discarded; requests that are not finished.
+WRITE_FIELDS = (4, 6, 11, 13)
+IN_FLIGHT_FIELD = 8
 
 
 class NotThinError(UserError):
@@ -57,11 +58,13 @@ def node_hosts(host: Host, cluster: ClusterSnapshot) -> dict[str, Host]:
 
 def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] = ()) -> tuple[ReplicatedDisk, ...]:
     """Return the disks of a guest, which this node alone may write. Raises NotThinError, UserError, CommandError."""
-    minors, paths = {}, {}
+    minors = {}
+    paths = {}
     for target, disk in parse_hard_disks(definition).items():
         if target in without:
             continue
-        path, image_format = disk.path, disk.image.image_format
+        path = disk.path
+        image_format = disk.image.image_format
         paths[target] = path
         is_device = host.exists(path) and host.kind(path) == "block device"
         major, minors[target] = host.device_number(path) if is_device else (0, 0)
@@ -86,9 +89,15 @@ def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] =
             raise UserError(f"{guest}: {replica.resource} is primary on two nodes (wait for the end of the migration)")
         size = (volume.size_kib or 0) * 1024
         disks.append(
-            ReplicatedDisk(target=target, resource=replica.resource, volume=volume.number, minor=minor, size=size,
-                           is_closed=is_closed)
-        )  # fmt: skip
+            ReplicatedDisk(
+                target=target,
+                resource=replica.resource,
+                volume=volume.number,
+                minor=minor,
+                size=size,
+                is_closed=is_closed,
+            )
+        )
     return tuple(disks)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.progress import Progress
@@ -22,7 +23,6 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -81,14 +81,20 @@ class _Addition:
     """One run of the command."""
 
     def __init__(self, operation: Operation, store: GuestStore, order: ImageOrder) -> None:
-        self._operation, self._store, self._host, self._order = operation, store, store.host, order
+        self._operation = operation
+        self._store = store
+        self._host = store.host
+        self._order = order
         self._access = NodeAccess(store.host, safety.own_node(store.host, store.status))
-        self._label, self._report = sources.describe(order.source), store.options.report
+        self._label = sources.describe(order.source)
+        self._report = store.options.report
         self._known = catalog.read(store.live.records).get(order.name)
 
     def run(self) -> ImageChange:
         """Check, and add unless this is a dry run."""
-        order, known, answers = self._order, self._known, self._query_nodes()
+        order = self._order
+        known = self._known
+        answers = self._query_nodes()
         self._store.refuse(
             [f"{node}: cannot get the image: {each.error}" for node, each in answers.items() if each.error]
         )
@@ -126,7 +132,9 @@ class _Addition:
 
     def _receive(self, answers: Mapping[str, NodeImages], read: Image | None) -> Image:
         """Write the image on this node, and list it."""
-        host, order, name = self._host, self._order, self._order.name
+        host = self._host
+        order = self._order
+        name = self._order.name
         with sources.open_source(host, order.source) as source:
             size = order.size or source.size
             if self._operation.is_dry_run:
@@ -159,7 +167,9 @@ class _Addition:
 
     def _check(self, path: str, size: int, sha256: str, announced: int) -> Image:
         """Return the image that a file is. Raises UserError if it is not what was ordered, not whole, or no image."""
-        host, order, subject = self._host, self._order, f"{self._order.name}: {self._label}"
+        host = self._host
+        order = self._order
+        subject = f"{self._order.name}: {self._label}"
         if announced not in (0, size):
             raise UserError(f"{subject} has {size} bytes (expected {announced}; send or fetch it again)")
         if order.sha256 not in ("", sha256):
@@ -174,9 +184,14 @@ class _Addition:
                 raise UserError(f"{subject} is truncated or damaged, as qemu-img check shows (fetch it again)")
         author = self._store.options.author
         return Image(
-            name=order.name, kind=kind, size=size, sha256=sha256, added_at=author.at, added_by=author.name,
+            name=order.name,
+            kind=kind,
+            size=size,
+            sha256=sha256,
+            added_at=author.at,
+            added_by=author.name,
             made_for=order.made_for,
-        )  # fmt: skip
+        )
 
     def _is_corrupt(self, path: str) -> bool:
         done = self._host.run(*qemu_img.check_argv(path, "qcow2"), timeout=CHECK_TIMEOUT_S, ok=None)

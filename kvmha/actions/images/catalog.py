@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, no_such
 from kvmha.record import Record, plain
@@ -17,7 +18,6 @@ from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -26,12 +26,15 @@ if TYPE_CHECKING:
 
 FOLDER = "/var/lib/kvmha/images"
 
-BLOCK, PREFIX, FORMAT = "kvmha-images", "kvmha-image-", 1
+BLOCK = "kvmha-images"
+PREFIX = "kvmha-image-"
+FORMAT = 1
 
 REMOVED = "kvmha-removed-images"
 """By node, the files that it is to delete. It deletes no other: a configuration may be new, or an old one."""
 
-ISO, DISK = "iso", "disk"
+ISO = "iso"
+DISK = "disk"
 
 NOUNS = {ISO: "an ISO image", DISK: "a disk image"}
 

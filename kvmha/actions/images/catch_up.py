@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.guest_config.guest_store import query_cluster
@@ -16,7 +17,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 from kvmha.tools.systemd import background, systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -25,7 +25,9 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document
 
-UNIT, RETRY, TIMEOUT_S = "kvmha-images", "5min", 30.0
+UNIT = "kvmha-images"
+RETRY = "5min"
+TIMEOUT_S = 30.0
 
 
 def start_if_due(host: Host, live: Document, here: str) -> bool:
@@ -47,7 +49,8 @@ def start_if_due(host: Host, live: Document, here: str) -> bool:
 
 def catch_up(host: Host, say: Say) -> list[str]:
     """Delete the copies of removed images, and fetch those that are missing; return the errors. Raises UserError."""
-    errors, tried = list[str](), set[str]()
+    errors = list[str]()
+    tried = set[str]()
     while True:
         tidy_up(host, say)
         live = query_cluster(host)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import safety
 from kvmha.actions.guest_config.change import read_definitions
 from kvmha.actions.guest_config.guest_store import query_cluster
@@ -9,7 +11,6 @@ from kvmha.actions.images import catalog, node_copies, own_copies
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record, plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -51,7 +52,8 @@ class Listing(Record):
 def list_images(host: Host) -> Listing:
     """Return the images; the nodes are asked only if there are any. Raises UserError, CommandError."""
     live = query_cluster(host)
-    images, unlisted = catalog.read(live.records).values(), tuple(list_unlisted(host, live.records))
+    images = catalog.read(live.records).values()
+    unlisted = tuple(list_unlisted(host, live.records))
     if not images:
         return Listing(images=(), unanswered={}, unlisted=unlisted)
     status = safety.query_status(host)
@@ -80,10 +82,12 @@ def describe(image: Image, root: Element, answers: Mapping[str, NodeImages]) -> 
     """Return an image with what the configuration and the nodes say of it."""
     running = {guest for answer in answers.values() for guest in answer.users.get(image.file, ())}
     return ListedImage(
-        **plain(image), path=image.path, guests=tuple(sorted(running.union(list_defined(image.path, root)))),
+        **plain(image),
+        path=image.path,
+        guests=tuple(sorted(running.union(list_defined(image.path, root)))),
         nodes=tuple(node for node, answer in answers.items() if answer.has(image)),
         lacking=tuple(node for node, answer in answers.items() if answer.lacks(image) and not answer.error),
-    )  # fmt: skip
+    )
 
 
 def list_defined(path: str, root: Element) -> list[str]:

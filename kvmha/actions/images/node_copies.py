@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.progress import Progress, say_nothing
@@ -17,7 +18,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 AT_NODE = ("kvmha", "image", "at-node")
 
-ASK_TIMEOUT_S, COPY_TIMEOUT_S = 60.0, 6 * 3600.0
+ASK_TIMEOUT_S = 60.0
+COPY_TIMEOUT_S = 6 * 3600.0
 
 DEFINITION_FOLDERS = ("/run/libvirt/qemu", "/etc/libvirt/qemu")
 """Where libvirt has a file for each domain that runs, and for each that it keeps."""
@@ -59,20 +60,25 @@ class NodeImages(Record):
 
 def read_own(host: Host, live: Cib) -> NodeImages:
     """Return what this node says of its images."""
-    sizes, users = own_copies.list_sizes(host), dict[str, list[str]]()
+    sizes = own_copies.list_sizes(host)
+    users = dict[str, list[str]]()
     definitions = {each.params.get("config", ""): each.id for each in live.primitives() if each.agent in GUEST_AGENTS}
-    for folder in DEFINITION_FOLDERS if sizes else ():
-        files = (file for file in host.list_names(folder) if file.endswith(".xml"))
-        definitions.update({f"{folder}/{file}": file.removesuffix(".xml") for file in files})
-    for path, guest in definitions.items() if sizes else ():
-        with contextlib.suppress(FileNotFoundError):
-            text = host.read(path) if path else ""
-            for file in (file for file in sizes if is_named(f"{catalog.FOLDER}/{file}", text)):
-                users.setdefault(file, []).append(guest)
+    if sizes:
+        for folder in DEFINITION_FOLDERS:
+            files = (file for file in host.list_names(folder) if file.endswith(".xml"))
+            definitions.update({f"{folder}/{file}": file.removesuffix(".xml") for file in files})
+    if sizes:
+        for path, guest in definitions.items():
+            with contextlib.suppress(FileNotFoundError):
+                text = host.read(path) if path else ""
+                for file in (file for file in sizes if is_named(f"{catalog.FOLDER}/{file}", text)):
+                    users.setdefault(file, []).append(guest)
     return NodeImages(
-        sizes=sizes, room=own_copies.query_room(host), users={file: tuple(names) for file, names in users.items()},
+        sizes=sizes,
+        room=own_copies.query_room(host),
+        users={file: tuple(names) for file, names in users.items()},
         has_libvirt=host.exists(LIBVIRT_FOLDER),
-    )  # fmt: skip
+    )
 
 
 def is_named(path: str, xml: str) -> bool:
@@ -107,7 +113,8 @@ def _explain(done: Completed) -> str:
 
 def fetch(access: NodeAccess, image: Image, holders: Iterable[str], say: Say = say_nothing) -> None:
     """Give this node its copy, from the first of these nodes whose own is whole. Raises UserError."""
-    host, errors = access.host, []
+    host = access.host
+    errors = []
     with own_copies.hold(host, image.name, timeout=COPY_TIMEOUT_S):
         if own_copies.list_sizes(host).get(image.file) == image.size:
             return
@@ -147,8 +154,10 @@ def provide(store: GuestStore, name: str, kind: str, *, option: str, nodes: Coll
 
     Raises UserError, which begins with ``option``; a node that cannot get it is an objection. A dry run copies nothing.
     """
-    live, status = store.live.records, store.status
-    image, access = catalog.find(live, name, option=option), NodeAccess(store.host, safety.own_node(store.host, status))
+    live = store.live.records
+    status = store.status
+    image = catalog.find(live, name, option=option)
+    access = NodeAccess(store.host, safety.own_node(store.host, status))
     if image.kind != kind:
         raise UserError(f"{option}: {name} is {catalog.NOUNS[image.kind]} (expected {catalog.NOUNS[kind]})")
     wanted = safety.list_online(status, nodes)

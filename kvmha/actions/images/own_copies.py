@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.images.catalog import FILE, FOLDER, ISO, NAME
 from kvmha.errors import UserError, cannot_write
@@ -15,15 +16,15 @@ from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.storage import guest_user
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from kvmha.actions.images.catalog import Image
     from kvmha.host import Host
 
-RESERVE_BYTES, RESERVE_PERCENT = 2 * GIB, 5
-"""The smaller of these stays free: Pacemaker keeps its configuration on the same file system, as a rule."""
+# The smaller of these stays free: Pacemaker keeps its configuration on the same file system, as a rule.
+RESERVE_BYTES = 2 * GIB
+RESERVE_PERCENT = 5
 
 DRAFT = ".draft-"
 
@@ -101,7 +102,9 @@ def hold(host: Host, name: str, *, timeout: float = lock.WAIT_S) -> Iterator[Non
 
 def write_draft(host: Host, name: str, chunks: Iterable[bytes], on_bytes: Callable[[int], None]) -> Draft:
     """Write what arrives of an image that is held. Raises UserError, also before the file system is full."""
-    path, digest, size = _draft_path(host, name), hashlib.sha256(), 0
+    path = _draft_path(host, name)
+    digest = hashlib.sha256()
+    size = 0
     try:
         host.remove(path)
         if not host.exists(FOLDER):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import safety
 from kvmha.actions.guest_config.guest_store import claim_guests
 from kvmha.actions.images import catalog, inventory, node_copies
@@ -12,7 +14,6 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -26,7 +27,8 @@ REMOVED = "the image is removed; each node deletes its copy by itself"
 def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
     """Remove an image that no guest has. Raises UserError, CommandError."""
     with claim_guests(host, options, details=name, remedy=REMOVED) as (operation, store):
-        live, access = store.live, NodeAccess(host, safety.own_node(host, store.status))
+        live = store.live
+        access = NodeAccess(host, safety.own_node(host, store.status))
         image = catalog.find(live.records, name)
         answers = node_copies.query(access, live.records, safety.list_online(store.status))
         listed = inventory.describe(image, live.root, answers)

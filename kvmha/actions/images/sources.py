@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from kvmha.actions.images import catalog
@@ -12,14 +13,14 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
     from kvmha.nodes.access import NodeAccess
 
-STDIN, CHUNK_BYTES = "-", 1 << 20
+STDIN = "-"
+CHUNK_BYTES = 1 << 20
 
 URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://")
 

@@ -5,9 +5,10 @@ Invariant: a node that is only not seen is not among them. It may run guests, an
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description.primary_role import REPLICA_AGENT
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools.drbd_storage import DrbdStorage
@@ -26,7 +27,6 @@ from kvmha.remedy import advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -48,10 +48,18 @@ class ClusterPools:
     """The pools as one command has found them. Methods raise UserError before they change anything, or CommandError."""
 
     def __init__(
-        self, host: Host, live: Cib, described: ClusterDescription | None, status: ClusterStatus,
+        self,
+        host: Host,
+        live: Cib,
+        described: ClusterDescription | None,
+        status: ClusterStatus,
         report: Callable[[str], None],
-    ) -> None:  # fmt: skip
-        self.host, self.live, self.described, self.status, self.report = host, live, described, status, report
+    ) -> None:
+        self.host = host
+        self.live = live
+        self.described = described
+        self.status = status
+        self.report = report
         self.access = NodeAccess(host, own_name(host, (node.name for node in status.nodes)))
         self.disks = pool_disks.read(live)
         self._storages: dict[str, PoolStorage] = {}
@@ -133,9 +141,17 @@ class ClusterPools:
         storage.refuse_unready()
         size = storage.round_size(size)
         new = PoolDisk(
-            name="", id=os.urandom(6).hex(), pool=storage.pool.name, kind=storage.pool.kind, size=size, guest=guest,
-            target=target, work=work, origin=origin, made_at=round(self.host.wall_clock()),
-        )  # fmt: skip
+            name="",
+            id=os.urandom(6).hex(),
+            pool=storage.pool.name,
+            kind=storage.pool.kind,
+            size=size,
+            guest=guest,
+            target=target,
+            work=work,
+            origin=origin,
+            made_at=round(self.host.wall_clock()),
+        )
         for disk in self.find_unfinished(guest, work):
             if (disk.pool, disk.target, disk.size, disk.origin) == (new.pool, target, size, origin):
                 return disk
@@ -153,7 +169,8 @@ class ClusterPools:
             self.report(f"{disk.name}: {problem} (if the guest fills the disk, all guests of the pool stop)")
 
     def _locate(self, disk: PoolDisk, live: Cib) -> PoolDisk:
-        storage, others = self.storage(disk.pool), pool_disks.read(live)
+        storage = self.storage(disk.pool)
+        others = pool_disks.read(live)
         name = pools.choose_name(disk.guest, disk.target, {*others, *storage.query_names()})
         return storage.locate(disk.replace(name=name), others.values(), live)
 

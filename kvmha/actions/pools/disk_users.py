@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import absent_nodes
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, KEPT, definition_path
@@ -18,7 +19,6 @@ from kvmha.tools.pacemaker.cib import guest_definitions, pool_disks, site_record
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.qemu import qemu_img, qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -39,7 +39,8 @@ AT_NODE = ("kvmha", "pool", "at-node")
 
 def query_users(pools: ClusterPools, document: Document) -> DiskUsers:
     """Return what all nodes find. One that has left the cluster is asked too: its guests may run on."""
-    host, access = pools.host, pools.access
+    host = pools.host
+    access = pools.access
 
     def query(node: str) -> NodeUsers:
         if node == access.here:
@@ -64,9 +65,12 @@ def find_users(host: Host, document: Document) -> NodeUsers:
         search.errors.append(str(error))
     # Copies: a search that hangs may go on.
     return NodeUsers(
-        at=host.wall_clock(), users={name: tuple(sorted(users)) for name, users in search.users.items()},
-        read=tuple(sorted(search.read)), absent=dict(search.absent), errors=tuple(search.errors),
-    )  # fmt: skip
+        at=host.wall_clock(),
+        users={name: tuple(sorted(users)) for name, users in search.users.items()},
+        read=tuple(sorted(search.read)),
+        absent=dict(search.absent),
+        errors=tuple(search.errors),
+    )
 
 
 def list_parameters(live: Cib) -> dict[str, str]:
@@ -78,7 +82,8 @@ class _Search:
     """One look at all that this node has."""
 
     def __init__(self, host: Host, disks: Iterable[PoolDisk]) -> None:
-        self.host, self.disks = host, tuple(disks)
+        self.host = host
+        self.disks = tuple(disks)
         self.users: dict[str, set[str]] = {disk.name: set() for disk in self.disks}
         self.read: set[str] = set()
         self.absent: dict[str, str] = {}
@@ -86,7 +91,8 @@ class _Search:
 
     def run(self, document: Document) -> None:
         """Find the users. Raises DefinitionsError, OSError, ValueError."""
-        host, stored = self.host, guest_definitions.read(document.root)
+        host = self.host
+        stored = guest_definitions.read(document.root)
         for name, text in list_parameters(document.records).items():
             self._add_text(name, text)
         for disk in self.disks:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
+from typing import TYPE_CHECKING
 
 from kvmha import FENCE_MARKS, SPLIT_BRAIN_MARKS
 from kvmha.cluster.description.node_files import with_host_name
@@ -17,13 +18,13 @@ from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
     from kvmha.policy.replica import Replica
 
-TIMEOUT_S, METADATA_TIMEOUT_S = 60.0, 600.0
+TIMEOUT_S = 60.0
+METADATA_TIMEOUT_S = 600.0
 
 ATTEMPTS = 10
 
@@ -91,11 +92,14 @@ def parse_survey(text: str) -> NodeSurvey:
     host_name, version, tools, *lines = (*text.splitlines(), "", "", "")
     conf = "\n".join(line.partition("#")[0] for line in lines)
     return NodeSurvey(
-        host_name=host_name, version=version.strip(), has_tools=bool(tools), has_handlers="drbd-fence-peer" in conf,
+        host_name=host_name,
+        version=version.strip(),
+        has_tools=bool(tools),
+        has_handlers="drbd-fence-peer" in conf,
         resources=frozenset(re.findall(r'\bresource\s+"?([^\s"{]+)', conf)),
         minors=frozenset(map(int, re.findall(r"(?:\bminor\s+|/dev/drbd)([0-9]+)", conf))),
         ports=frozenset(map(int, re.findall(r"(?::|\bport\s+)([0-9]+)\s*;", conf))),
-    )  # fmt: skip
+    )
 
 
 def count_peers(disk: PoolDisk) -> int:
@@ -112,7 +116,9 @@ class DrbdNode:
     """A node of a pool. Methods raise CommandError."""
 
     def __init__(self, name: str, host: Host, thin_pool: str) -> None:
-        self.name, self.host, self.thin_pool = name, host, thin_pool
+        self.name = name
+        self.host = host
+        self.thin_pool = thin_pool
 
     @functools.cached_property
     def survey(self) -> NodeSurvey:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.description import render
@@ -12,7 +13,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, promotion_constraints
 from kvmha.tools.pacemaker.cib import editor, kept_stopped
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -21,7 +21,9 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
-TIMEOUT_S, WAIT_S, POLL_S = 60.0, 900.0, 2.0
+TIMEOUT_S = 60.0
+WAIT_S = 900.0
+POLL_S = 2.0
 
 CALM_S = 30.0
 """A cluster that begins nothing for so long will not: a replica's score is written at each monitor."""
@@ -57,29 +59,41 @@ def start_on(
     Nothing ties the guest to it yet: with the constraints in the same step, the scheduler would restart the guest.
     But QEMU has the device open while it copies a disk, so on a node that both leave the disk stops last.
     """
-    name, was_configured, is_held = described.drbd[0].name, False, False
+    name = described.drbd[0].name
+    was_configured = False
+    is_held = False
     wanted = cib.load(render.render_drbd(described)).root
 
     def edit(root: Element) -> None:
         nonlocal was_configured, is_held
         was_configured = is_configured(root, name)
         kept_stopped.cancel_removal(root, _resource_ids(name))
-        for section in () if was_configured else ("resources", "constraints"):
-            for element in wanted.findall(f"configuration/{section}/*"):
-                editor.find_or_add_section(root, section).append(copy.deepcopy(element))
+        if not was_configured:
+            for section in ("resources", "constraints"):
+                for element in wanted.findall(f"configuration/{section}/*"):
+                    editor.find_or_add_section(root, section).append(copy.deepcopy(element))
         if also is not None:
             also(root)
         is_held = not has_primary(root, name)
         if not is_held:
             hold = {"id": _hold_id(name), "rsc": drbd_primary_id(name), "node": node, "score": "INFINITY"}
-            editor.replace_or_append(root, editor.find_or_add_section(root, "constraints"),
-                                     root.makeelement("rsc_location", hold))  # fmt: skip
+            editor.replace_or_append(
+                root, editor.find_or_add_section(root, "constraints"), root.makeelement("rsc_location", hold)
+            )
         if root.find(f"configuration/resources//primitive[@id='{guest}']") is not None:
             then = drbd_clone_id(name) if is_held else drbd_primary_id(name)
-            last = {"id": _last_id(name), "kind": "Optional", "symmetrical": "false", "first": guest,
-                    "first-action": "stop", "then": then, "then-action": "stop"}  # fmt: skip
-            editor.replace_or_append(root, editor.find_or_add_section(root, "constraints"),
-                                     root.makeelement("rsc_order", last))  # fmt: skip
+            last = {
+                "id": _last_id(name),
+                "kind": "Optional",
+                "symmetrical": "false",
+                "first": guest,
+                "first-action": "stop",
+                "then": then,
+                "then-action": "stop",
+            }
+            editor.replace_or_append(
+                root, editor.find_or_add_section(root, "constraints"), root.makeelement("rsc_order", last)
+            )
 
     cib.apply_edit(host, edit)
     if was_configured:
@@ -107,8 +121,10 @@ def _wait_until_usable(host: Host, described: ClusterDescription, node: str, *, 
 
     One that has not seen its peer yet has no score, and would not be promoted for a guest that has lost its node.
     """
-    name, replicas = described.drbd[0].name, described.drbd[0].nodes
-    calm_since, is_ready = None, False
+    name = described.drbd[0].name
+    replicas = described.drbd[0].nodes
+    calm_since = None
+    is_ready = False
     for _ in host.poll(WAIT_S, POLL_S):
         status = crm_mon.query_again(host, timeout=TIMEOUT_S)
         is_ready = is_usable(status, name, node, is_held=is_held)
@@ -170,7 +186,8 @@ def remove(host: Host, name: str) -> None:
 
 def _find_parts(root: Element, name: str) -> Iterator[Element]:
     """Yield the resources of a disk, the constraints that name them, and those of its fence handler."""
-    ids, nodes = _resource_ids(name), [node.get("uname", "") for node in root.findall("configuration/nodes/node")]
+    ids = _resource_ids(name)
+    nodes = [node.get("uname", "") for node in root.findall("configuration/nodes/node")]
     exclusions = {promotion_constraints.exclusion_id(name, one, other) for one in nodes for other in nodes}
     yield from (element for element in root.findall("configuration/resources/*") if element.get("id") in ids)
     for constraint in root.findall("configuration/constraints/*"):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import absent_nodes, drbd_resources, held_disks, lone_replica, replica_bans
 from kvmha.actions.pools.disk_element import make_disk_element
@@ -30,7 +31,6 @@ from kvmha.tools.drbd import commands
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import is_true, pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
     from typing import TypeVar
@@ -43,7 +43,8 @@ if TYPE_CHECKING:
 
     T = TypeVar("T")
 
-CONNECT_S, POLL_S = 90.0, 0.5
+CONNECT_S = 90.0
+POLL_S = 0.5
 
 CAPTURE_TAG = "kvmha-capture="
 """With a random word, on the volumes that one capture has made."""
@@ -134,7 +135,9 @@ class DrbdStorage(PoolStorage):
 
     def find_lack(self, node: DrbdNode) -> str:
         """Return what a node lacks for the disks of this pool, with the remedy; or nothing. Raises CommandError."""
-        survey, version, name = node.survey, self.described.replication.version, node.name
+        survey = node.survey
+        version = self.described.replication.version
+        name = node.name
         if not survey.has_tools or not survey.version:
             return f"{name} has no DRBD (install drbd-utils, and a kernel with the module drbd)"
         if not survey.version.startswith(f"{version}."):
@@ -234,8 +237,14 @@ class DrbdStorage(PoolStorage):
                 + advise("kvmha pool prune")
             )
             raise UserError(f"pool {self.pool.name}: all its ports are taken: {self.pool.ports}", remedy)
-        return disk.replace(place=self.thin_pool, source=f"/dev/drbd{minor}", minor=minor, port=port,
-                            nodes=self.nodes, diskless=self.pool.diskless)  # fmt: skip
+        return disk.replace(
+            place=self.thin_pool,
+            source=f"/dev/drbd{minor}",
+            minor=minor,
+            port=port,
+            nodes=self.nodes,
+            diskless=self.pool.diskless,
+        )
 
     def describe(self, disk: PoolDisk) -> ClusterDescription:
         """Return the cluster's description with this disk as its only DRBD resource."""
@@ -251,7 +260,8 @@ class DrbdStorage(PoolStorage):
         """Make the replicas, and have the cluster run them; a DRBDPrimary on that node."""
         if node not in (*disk.nodes, *disk.diskless):
             raise UserError(f"{disk.name}: no replica on {node} (replicas: {', '.join(disk.nodes)})")
-        document, ban = cib.query_document(self.host), None
+        document = cib.query_document(self.host)
+        ban = None
         banned = replica_bans.read(document.records, disk)
         is_configured = drbd_resources.is_configured(document.root, disk.name)
         is_alone = self.absent in disk.nodes
@@ -278,7 +288,8 @@ class DrbdStorage(PoolStorage):
             self.make(disk, node)
 
     def _make_replicas(self, disk: PoolDisk) -> None:
-        rendered, nodes = self.render_resource(disk), self._without_absent(*disk.nodes, *disk.diskless)
+        rendered = self.render_resource(disk)
+        nodes = self._without_absent(*disk.nodes, *disk.diskless)
 
         def prepare(node: DrbdNode) -> frozenset[str] | None:
             node.take_down(disk)
@@ -328,7 +339,8 @@ class DrbdStorage(PoolStorage):
 
     def _require_alone(self, disk: PoolDisk, node: str) -> Replica:
         """Return the replica of that node. Raises CommandError unless it has the newest data."""
-        (replica,), seen = self.on_each([node], lambda part: part.query_replica(disk)), self.status.node(node)
+        (replica,) = self.on_each([node], lambda part: part.query_replica(disk))
+        seen = self.status.node(node)
         has_score = seen is not None and held_disks.is_current_on(seen.attributes, [disk.name])
         if replica is None or not lone_replica.is_alone(replica) or not has_score:
             raise CommandError(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.actions.pools.storage import PoolStorage
@@ -19,7 +20,6 @@ from kvmha.storage.copier import DiskImage
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.qemu import qemu_img, qemu_io
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
     from xml.etree import ElementTree
@@ -151,5 +151,7 @@ class FolderStorage(PoolStorage):
             raise self._not_shared(f"a file that {here} makes in {folder} is not there on {', '.join(blind)}")
 
     def _not_shared(self, problem: str) -> UserError:
-        return UserError(f"pool {self.pool.name}: {problem} (expected a folder that all nodes have mounted from one "
-                         "server or device)")  # fmt: skip
+        return UserError(
+            f"pool {self.pool.name}: {problem} (expected a folder that all nodes have mounted from one "
+            "server or device)"
+        )

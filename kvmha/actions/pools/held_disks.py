@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha import DRBD_MAJOR, HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX, running_command
 from kvmha.actions.admission import safety
@@ -20,7 +21,6 @@ from kvmha.resources.drbd import held_role
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import attrd_updater, cib, promotion_constraints
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
@@ -31,8 +31,9 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 30.0
 
-LEASE_S, POLL_S = 45.0, 0.5
-"""A lease ends so long after its last renewal: a cut line tells a node nothing. A guest's start waits longer."""
+# A lease ends so long after its last renewal: a cut line tells a node nothing. A guest's start waits longer.
+LEASE_S = 45.0
+POLL_S = 0.5
 
 WATCH_INTERVAL_S = 5.0
 """Between two looks of a long copy at the cluster, and between two renewals."""
@@ -193,7 +194,8 @@ def query_closed(host: Host, paths: Iterable[str]) -> dict[str, int]:
 @contextlib.contextmanager
 def _lease(access: NodeAccess, node: str, resource: str) -> Iterator[str]:
     """Have another node hold a resource, and give the file of the lease there."""
-    host, code = access.host, None
+    host = access.host
+    code = None
     pid, fd = host.start_streaming(*ending_with_us(), *access.argv(node, *STEP, resource, "--hold"))
     try:
         with open(fd, encoding="utf-8", errors="replace") as output:

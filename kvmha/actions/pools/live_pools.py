@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import safety
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

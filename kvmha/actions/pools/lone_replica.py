@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import safety
 from kvmha.actions.pools import absent_nodes, drbd_resources, held_disks, replica_bans
 from kvmha.cluster.description import primary_role
@@ -15,7 +17,6 @@ from kvmha.tools.drbd import commands
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.pools.drbd_node import DrbdNode
     from kvmha.host import Host

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import math
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.actions.admission import safety
@@ -24,7 +25,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.ceph import health
 from kvmha.tools.pacemaker import pacemaker_errors
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
     from typing import Union
@@ -56,14 +56,16 @@ def measure_pools(pools: ClusterPools) -> tuple[PoolSample, ...]:
 
 
 def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
-    host, stored = pools.host, stored_samples.read_latest(pools.host)
+    host = pools.host
+    stored = stored_samples.read_latest(pools.host)
     parts = [(storage, node) for storage in map(pools.storage, pools.names) for node in _list_parts(storage)]
     findings: list[list[Finding]] = [[] for _ in parts]
     # What a part has found before it hangs is in its list already.
     calls = [functools.partial(found.extend, _measure(pools, *part)) for found, part in zip(findings, parts)]
     patience = pools.described.timing.patience if pools.described else 1
     errors = host.call_in_parallel(calls, what="it", timeout=TIMEOUT_S * patience)
-    now, before = round(host.wall_clock()), stored_samples.read_history(host)
+    now = round(host.wall_clock())
+    before = stored_samples.read_history(host)
     history: dict[str, tuple[Point, ...]] = {}
     samples: dict[str, PoolSample] = {}
     for (storage, node), found, error in zip(parts, map(tuple, findings), errors):
@@ -199,7 +201,8 @@ def watch_pools(host: Host, warn: Callable[[str], None]) -> None:
 
 def _send_alert(host: Host, sample: PoolSample) -> PoolSample:
     """Send an alert if a pool lacks room and one is due; return the sample with when that was."""
-    problem, now = next(pool_state.find_lack_of_room(sample), None), host.wall_clock()
+    problem = next(pool_state.find_lack_of_room(sample), None)
+    now = host.wall_clock()
     if problem is None or not pool_state.is_alert_due(sample, problem.level, now=now):
         return sample
     kind = "pool-full" if problem.level == BAD else "pool-filling"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.admission import safety
@@ -19,7 +20,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import PROPERTY
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.pools.cluster_pools import ClusterPools
     from kvmha.policy.pool_users import DiskUsers
@@ -43,7 +43,10 @@ class Prune:
     def __init__(
         self, pools: ClusterPools, *, is_dry_run: bool, only: PoolDisk | None = None, is_now: bool = False
     ) -> None:
-        self._pools, self._is_dry_run, self._only, self._is_now = pools, is_dry_run, only, is_now
+        self._pools = pools
+        self._is_dry_run = is_dry_run
+        self._only = only
+        self._is_now = is_now
         self.deleted: list[str] = []
         self.kept: list[KeptDisk] = []
         self.used_again: list[str] = []
@@ -84,7 +87,8 @@ class Prune:
 
     def _prune(self, name: str, found: DiskUsers) -> None:
         """Change what is to be changed about a disk, on which no other command works."""
-        pools, document = self._pools, cib.query_document(self._pools.host)
+        pools = self._pools
+        document = cib.query_document(self._pools.host)
         disk = pool_disks.read(document.records).get(name)
         if disk is None:
             return
@@ -106,7 +110,8 @@ class Prune:
             self._report_unchanged(disk, found)
 
     def _delete(self, disk: PoolDisk, seen: Cib) -> None:
-        pools, what = self._pools, f"{format_bytes(disk.size)} in {disk.pool}, made for {disk.guest}"
+        pools = self._pools
+        what = f"{format_bytes(disk.size)} in {disk.pool}, made for {disk.guest}"
         pools.storage(disk.pool).refuse_unready()
         if not self._is_dry_run:
             self._change(disk, seen, state=DELETING)

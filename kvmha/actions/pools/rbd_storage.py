@@ -7,6 +7,7 @@ deleted, the id is in its name instead. No other image is changed.
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.actions.pools.disk_element import make_disk_element
@@ -20,7 +21,6 @@ from kvmha.storage.copier import DiskImage
 from kvmha.tools.ceph import cluster, rbd
 from kvmha.tools.libvirt import ceph_secret
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
@@ -31,8 +31,9 @@ ID_KEY = "kvmha-disk"
 
 NODE_TIMEOUT_S = 60.0
 
-CLOSE_LIMIT_S, POLL_S = 40.0, 2.0
-"""Ceph takes an image for open until 30 s after its client has died."""
+# Ceph takes an image for open until 30 s after its client has died.
+CLOSE_LIMIT_S = 40.0
+POLL_S = 2.0
 
 
 class RbdStorage(PoolStorage):
@@ -127,7 +128,8 @@ class RbdStorage(PoolStorage):
 
     def delete(self, disk: PoolDisk) -> None:
         """Delete an image with its snapshots. Its clones keep their data."""
-        images, unnamed = self._rbd.list_images(disk.place), _unnamed_image(disk)
+        images = self._rbd.list_images(disk.place)
+        unnamed = _unnamed_image(disk)
         if unnamed.partition("/")[2] in images:
             self._remove(unnamed)
         if disk.name in images and not self._is_own(disk):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users, drbd_resources, replica_bans
@@ -23,7 +24,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.pacemaker import cib, crm_resource
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -61,7 +61,8 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
     ) as operation:
         errors: list[str] | None = [] if is_background else None
         try:
-            storages, repairs = [pools.storage(name) for name in pools.names], []
+            storages = [pools.storage(name) for name in pools.names]
+            repairs = []
             for each in (each for each in storages if isinstance(each, DrbdStorage)):
                 with _noting(errors):
                     repairs.append(_PoolRepair(pools, each, node, is_background=is_background))
@@ -72,8 +73,9 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
                     with _noting(errors), pools.hold(disk.guest):
                         pools.delete(disk)
                         pools.report(f"{disk.name}: deleted on {node} too")
-                for storage in () if is_background else storages:
-                    storage.prepare_node(node)
+                if not is_background:
+                    for storage in storages:
+                        storage.prepare_node(node)
                 for repair in repairs:
                     repair.run(errors)
             if errors:
@@ -82,11 +84,13 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
             if is_background and not operation.has_changed:
                 operation.drop_task()
         made, waiting = (tuple(name for each in repairs for name in each.list_names(kind)) for kind in (MAKE, WAIT))
-        for name in made if is_dry_run else ():
-            pools.report(f"{name}: would get a replica on {node}")
+        if is_dry_run:
+            for name in made:
+                pools.report(f"{name}: would get a replica on {node}")
         sourceless = {name for each in repairs for name in each.sourceless}
-        for name in () if is_background else (name for name in waiting if name not in sourceless):
-            pools.report(f"{name}: gets its replica on {node} automatically, after other disks have been copied")
+        if not is_background:
+            for name in (name for name in waiting if name not in sourceless):
+                pools.report(f"{name}: gets its replica on {node} automatically, after other disks have been copied")
         problems = tuple(problem for each in repairs for problem in each.list_problems())
         operation.end(int(bool(problems) and not is_background))
     return Repair(disks=made, waiting=waiting, problems=problems)
@@ -117,7 +121,10 @@ class _PoolRepair:
     """The repair of one node's part of a pool. It is planned when it is made, which raises UserError."""
 
     def __init__(self, pools: ClusterPools, storage: DrbdStorage, node: str, *, is_background: bool) -> None:
-        self._pools, self._storage, self._node, self._part = pools, storage, node, storage.parts[node]
+        self._pools = pools
+        self._storage = storage
+        self._node = node
+        self._part = storage.parts[node]
         self._is_background = is_background
         own = (each for each in pools.disks.values() if each.pool == storage.pool.name and each.state in (MADE, READY))
         self._disks = {disk.name: disk for disk in own if node in (*disk.nodes, *disk.diskless)}
@@ -145,7 +152,8 @@ class _PoolRepair:
             remedy = f"bring a node with the data online; {self._node} then catches up by itself"
             yield with_remedy(f"pool {self._storage.pool.name}: {problem}", remedy)
         if names := self.list_names(NO_ROOM):
-            size, node = format_bytes(sum(self._lacking[name].used for name in names)), self._node
+            size = format_bytes(sum(self._lacking[name].used for name in names))
+            node = self._node
             remedy = advise(
                 f"kvmha pool repair {node}",
                 condition=f"run lvextend --size +SIZE {self._storage.thin_pool} there, then",
@@ -167,7 +175,8 @@ class _PoolRepair:
         return self._node in disk.nodes and (self._bans[disk.name] == MISSING or not self._part.has_metadata(disk))
 
     def _plan(self) -> None:
-        part, online = self._part, {each.name for each in self._storage.status.nodes if each.is_online}
+        part = self._part
+        online = {each.name for each in self._storage.status.nodes if each.is_online}
         self._replicas = part.query_replicas()
         others = sorted({node for disk in self._disks.values() for node in disk.nodes} & online - {self._node})
         self._sources = {
@@ -178,9 +187,11 @@ class _PoolRepair:
         }
         usable = (name for name, ban in self._bans.items() if not ban and name in self._replicas)
         self._current = {name for name in usable if self._replicas[name].is_up_to_date}
-        priorities, copying = self._read_priorities(), 0
+        priorities = self._read_priorities()
+        copying = 0
         for name, disk in self._disks.items():
-            source, ban = self._sources.get(name), self._bans[name]
+            source = self._sources.get(name)
+            ban = self._bans[name]
             if not self._needs_data(disk):
                 if ban or (name not in part.survey.resources and not self._is_background):
                     self._verdicts[name] = MAKE
@@ -211,7 +222,8 @@ class _PoolRepair:
 
     def _read_priorities(self) -> dict[str, float]:
         """Return the priority of the guest of each disk that has one."""
-        live, priorities = self._pools.live, {}
+        live = self._pools.live
+        priorities = {}
         for name, disks in primary_role.list_ties(live).items():
             guest = live.resource(name)
             priority = parse_score(live.effective(guest).meta.get("priority", "0")) if guest is not None else 0
@@ -235,8 +247,13 @@ class _PoolRepair:
         if later:
             cib.apply_edit(pools.host, ban)
         for name in self.list_names(MAKE):
-            disk, self._verdicts[name] = self._disks[name], WAIT
-            with _noting(errors), contextlib.suppress(*(HeldError,) * self._is_background), pools.hold(disk.guest):
+            disk = self._disks[name]
+            self._verdicts[name] = WAIT
+            with (
+                _noting(errors),
+                contextlib.suppress(*((HeldError,) if self._is_background else ())),
+                pools.hold(disk.guest),
+            ):
                 # Another repair may have made it since the plan, and a command may have grown or deleted it.
                 now = pools.disks.get(name)
                 if now and now.id == disk.id and now.state != DELETING and self._read_ban(now) == self._bans[name]:
@@ -246,7 +263,9 @@ class _PoolRepair:
             self._start_replicas()
 
     def _make_replica(self, disk: PoolDisk) -> None:
-        pools, ban, source = self._pools, self._bans[disk.name], self._sources.get(disk.name)
+        pools = self._pools
+        ban = self._bans[disk.name]
+        source = self._sources.get(disk.name)
         is_extended = ban == TOO_SMALL and disk.name not in self._lacking
         pools.report(f"{disk.name}: {'extending its' if is_extended else 'making a'} replica on {self._node}")
         size = max(disk.size, disk.work_size, source.size if source else 0)
@@ -256,7 +275,8 @@ class _PoolRepair:
             cib.apply_edit(pools.host, lambda root: replica_bans.remove(root, disk, self._node))
 
     def _make_volumes(self, disk: PoolDisk, size: int, rendered: str) -> None:
-        part, ban = self._part, self._bans[disk.name]
+        part = self._part
+        ban = self._bans[disk.name]
         if ban == MISSING:
             # An interrupted command may have left one that calls itself UpToDate.
             part.remove(disk, has_volumes=True)
@@ -277,7 +297,9 @@ class _PoolRepair:
 
     def _start_replicas(self) -> None:
         """Have a node that is online use its replicas, also those that an interrupted repair has made."""
-        pools, node, part = self._pools, self._node, self._part
+        pools = self._pools
+        node = self._node
+        part = self._part
         status = self._storage.status.node(node)
         if status is None or not status.is_online:
             return

@@ -6,6 +6,8 @@ would fail without the volumes, and DRBD gives up the connection to a replica th
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description.resource_ids import drbd_clone_id
 from kvmha.policy.pool_state import PoolProblem, name_first
 from kvmha.policy.pools import MISSING, TOO_SMALL
@@ -13,7 +15,6 @@ from kvmha.policy.protection import REDUCED
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import editor
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import abc
+from typing import TYPE_CHECKING
 
 from kvmha.policy.units import MIB
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
     from xml.etree import ElementTree
@@ -29,10 +29,18 @@ class PoolStorage(abc.ABC):
     """Whether ``capture`` copies a disk in a moment."""
 
     def __init__(
-        self, pool: Pool, described: ClusterDescription, status: ClusterStatus, access: NodeAccess,
+        self,
+        pool: Pool,
+        described: ClusterDescription,
+        status: ClusterStatus,
+        access: NodeAccess,
         report: Callable[[str], None],
-    ) -> None:  # fmt: skip
-        self.pool, self.described, self.status, self.access, self.report = pool, described, status, access, report
+    ) -> None:
+        self.pool = pool
+        self.described = described
+        self.status = status
+        self.access = access
+        self.report = report
         self.host = access.host
 
     @property

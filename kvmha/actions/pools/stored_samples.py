@@ -6,13 +6,13 @@ A file that is missing or damaged is no samples.
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.policy import pool_state
 from kvmha.policy.pool_state import PoolSample
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import replica_query, resync
 from kvmha.errors import UserError
@@ -22,7 +23,6 @@ from kvmha.stored_json import from_plain
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -84,9 +84,11 @@ class Discard:
         report: Callable[[str], None],
     ) -> None:
         """Raises UserError if the victim's changes cannot be discarded. ``is_whole`` copies the whole disk."""
-        self.host, self.resource = local.host, local.resource
+        self.host = local.host
+        self.resource = local.resource
         self.victim = victim
-        self._local, self._replicas = local, replicas
+        self._local = local
+        self._replicas = replicas
         self._is_local_only = is_local_only
         self._report = report
         self._access = NodeAccess(local.host, local.node)

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.resources.drbd import local_replica, peer_data_store, replica_state
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.replication import last_equal
 from kvmha.alert import configuration_version
 from kvmha.errors import UserError
@@ -21,7 +23,6 @@ from kvmha.tools.drbd import commands
 from kvmha.tools.linux import processes
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -89,7 +90,8 @@ def refuse_objection(check: PromotionCheck) -> None:
 
 def describe_steps(check: PromotionCheck) -> list[str]:
     """Return what ``promote_with_loss`` would do."""
-    resource, peers = check.local.resource, ", ".join(check.absent_peers) or "its peers"
+    resource = check.local.resource
+    peers = ", ".join(check.absent_peers) or "its peers"
     how = "wait for the cluster to promote it" if check.has_cluster else "promote it by force, without a cluster"
     how = "promote it for a moment, after which its guest can start" if check.has_cluster and check.is_held else how
     return [
@@ -116,7 +118,8 @@ def promote_with_loss(host: Host, check: PromotionCheck, *, timeout: float, repo
 
 def _accept_loss(host: Host, check: PromotionCheck, report: Callable[[str], None]) -> None:
     """Record that this node's data is valid from now on, and remove what prevents its promotion."""
-    local, absent_peers = check.local, check.absent_peers
+    local = check.local
+    absent_peers = check.absent_peers
     if check.is_alone:
         configuration_version.raise_once(host)
     life = state_file.read(host, replica_state.STATE_FILE, local.resource).get("life", "")

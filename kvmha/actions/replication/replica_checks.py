@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.replication.storage_report import StorageCheck, measure_latency
 from kvmha.host import CommandError
@@ -13,13 +14,13 @@ from kvmha.resources.drbd import openers
 from kvmha.tools.block import fio
 from kvmha.tools.drbd import commands
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.replica import Volume
     from kvmha.resources.drbd.local_replica import LocalReplica
 
-TIMEOUT_S, READ_TIMEOUT_S = 30.0, 7 * 86_400.0
+TIMEOUT_S = 30.0
+READ_TIMEOUT_S = 7 * 86_400.0
 
 # Past the cache: DRBD writes below it.
 SHA256 = 'dd if="$0" bs=4M count="$1" iflag=direct,count_bytes status=none | sha256sum'
@@ -27,7 +28,9 @@ SHA256 = 'dd if="$0" bs=4M count="$1" iflag=direct,count_bytes status=none | sha
 
 def gather_checksums(local: LocalReplica) -> tuple[list[StorageCheck], bool]:
     """Return the SHA-256 of each volume on each node, and whether any differ. What is in use has none."""
-    checks, differs, nodes = [], False, _nodes(local)
+    checks = []
+    differs = False
+    nodes = _nodes(local)
     is_remote = any(peer.role == PRIMARY for peer in local.replica.peers)
     for volume in local.replica.volumes:
         subject = _subject(local, volume)
@@ -76,5 +79,6 @@ def _find_disk(node: Host, resource: str, volume: Volume) -> str:
 
 
 def _read_sha256(node: Host, resource: str, volume: Volume) -> str:
-    path, size = _find_disk(node, resource, volume), str((volume.size_kib or 0) * KIB)
+    path = _find_disk(node, resource, volume)
+    size = str((volume.size_kib or 0) * KIB)
     return node.run("bash", "-o", "pipefail", "-c", SHA256, path, size, timeout=READ_TIMEOUT_S).out.split()[0]

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.split_brain import SplitReplica
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

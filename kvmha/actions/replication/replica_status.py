@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.replication import replica_query
 from kvmha.policy import replica as replicas
 from kvmha.policy import split_brain
@@ -9,7 +11,6 @@ from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
 from kvmha.resources.drbd import dual_primary, local_replica, split_brain_mark, unfence_peer
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.policy import resync_progress
 from kvmha.policy.formats import format_duration
@@ -13,7 +14,6 @@ from kvmha.resources.drbd.local_replica import not_up_error
 from kvmha.tools import drbd
 from kvmha.tools.drbd import proc
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.replication import last_equal
 from kvmha.host import CommandError
 from kvmha.policy import data_loss, peer_data
@@ -9,7 +11,6 @@ from kvmha.policy.replica import INCONSISTENT, OUTDATED, UNKNOWN, UP_TO_DATE, Pe
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools.drbd import configuration, generation
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 

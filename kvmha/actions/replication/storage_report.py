@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.html import html_page
 from kvmha.errors import UserError, cannot_write
@@ -11,7 +12,6 @@ from kvmha.host import CommandError
 from kvmha.record import Record
 from kvmha.tools.xml_text import escape
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 

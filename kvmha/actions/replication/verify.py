@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import replica_checks, resync, storage_report
 from kvmha.actions.replication.storage_report import StorageCheck
@@ -17,7 +18,6 @@ from kvmha.resources.drbd.local_replica import LocalReplica, local_replicas, not
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -88,14 +88,16 @@ def _query_replica(host: Host, resource: str) -> Replica:
 
 
 def _unstarted_comparison(replica: Replica) -> Comparison:
-    size_kib, trouble = resync.size_kib(replica) or 0.0, find_obstacle(replica) or ""
+    size_kib = resync.size_kib(replica) or 0.0
+    trouble = find_obstacle(replica) or ""
     return Comparison(resource=replica.resource, size_kib=size_kib, differs_kib=None, seconds=0.0, trouble=trouble)
 
 
 def compare(host: Host, resource: str, on_progress: OnProgress) -> Comparison:
     """Compare one resource, and wait for the result. Raises UserError if it is not up."""
     replica = _query_replica(host, resource)
-    started_at, comparison = host.now(), _unstarted_comparison(replica)
+    started_at = host.now()
+    comparison = _unstarted_comparison(replica)
     trouble = comparison.trouble or _start_verify(host, replica)
     comparison = comparison.replace(trouble=trouble) if trouble else _wait_for_result(host, comparison, on_progress)
     return comparison.replace(seconds=host.now() - started_at)
@@ -170,7 +172,8 @@ def check_disks(
     for resource in resources:
         if reads_checksums:
             checksums, differs = replica_checks.gather_checksums(LocalReplica(host, resource))
-            checks, any_differs = checks + checksums, any_differs or differs
+            checks = checks + checksums
+            any_differs = any_differs or differs
         if measures:
             checks += replica_checks.measure_disks(LocalReplica(host, resource))
     return checks, any_differs

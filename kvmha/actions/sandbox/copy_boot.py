@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED, UNKNOWN
 from kvmha.record import Record
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -70,12 +71,24 @@ class BootWatch:
     """One copy on its way to the best that it can show: its service, else its guest agent, else its writes."""
 
     def __init__(
-        self, host: Host, libvirt: Libvirt, copy: GuestCopy, network: ProofNetwork, *, start: Callable[[], None],
+        self,
+        host: Host,
+        libvirt: Libvirt,
+        copy: GuestCopy,
+        network: ProofNetwork,
+        *,
+        start: Callable[[], None],
         limit_s: float,
-    ) -> None:  # fmt: skip
-        self._host, self._libvirt, self._copy, self._network = host, libvirt, copy, network
-        self._start, self._limit_s = start, limit_s
-        self._begun, self._activity, self._restarts = host.now(), Activity(), 0
+    ) -> None:
+        self._host = host
+        self._libvirt = libvirt
+        self._copy = copy
+        self._network = network
+        self._start = start
+        self._limit_s = limit_s
+        self._begun = host.now()
+        self._activity = Activity()
+        self._restarts = 0
         self._service_error: str | None = None
 
     def start(self) -> BootResult | None:
@@ -95,7 +108,8 @@ class BootWatch:
             return _failure(self._host, f"libvirt {error}")
 
     def _query(self) -> BootResult | None:
-        host, guest = self._host, self._copy.guest
+        host = self._host
+        guest = self._copy.guest
         if self._network.has_service(guest):
             self._service_error = self._network.service_error(guest)
             if self._service_error is None:
@@ -106,7 +120,9 @@ class BootWatch:
 
     def add_sample(self, statistics: DomainStatistics | None) -> BootResult | None:
         """Return the result, if there is one by now. A copy that has ended has no statistics, and is started again."""
-        host, copy, limit_s = self._host, self._copy, self._limit_s
+        host = self._host
+        copy = self._copy
+        limit_s = self._limit_s
         took_s = host.now() - self._begun
         if statistics is None:
             if copy.is_interactive:
@@ -122,7 +138,8 @@ class BootWatch:
         is_up = activity.agent_at is not None or (activity.booted_at is not None and not copy.has_agent)
         if took_s < limit_s and (not is_up or self._network.has_service(copy.guest)):
             return None
-        obstacle, error = self._network.obstacles.get(copy.guest), self._service_error
+        obstacle = self._network.obstacles.get(copy.guest)
+        error = self._service_error
         notes = [f"its service was not checked: {obstacle}"] if obstacle else []
         notes += [f"its service did not answer within {limit_s:.0f} s: {error}"] if error else []
         return _judge(host, activity, notes, copy.has_agent, limit_s)

@@ -11,6 +11,7 @@ import functools
 import os
 import shutil
 import uuid as uuids
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data.guest_files import write_tpm_state
 from kvmha.actions.sandbox.copy_boot import BootWatch
@@ -34,7 +35,6 @@ from kvmha.tools.linux import capacity, security_modules
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_memory, qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
     from typing import TypeVar
@@ -45,8 +45,10 @@ if TYPE_CHECKING:
 
     T = TypeVar("T")
 
-PROOF, TRY, REHEARSAL = "proof", "try", "rehearsal"
-"""What a copy is for; its name ends with the word."""
+# What a copy is for; its name ends with the word.
+PROOF = "proof"
+TRY = "try"
+REHEARSAL = "rehearsal"
 
 FOLDER = "/run/libvirt/kvmha-"
 """What the folder of a copy's sockets begins with. AppArmor lets a guest's QEMU open files below /run/libvirt that are
@@ -120,13 +122,26 @@ def plan_copy(
     folder = FOLDER + identity.uuid[-6:]
     sockets = {target: f"{folder}/{target}.tunnelmigrate.dest.{identity.name}" for target in backup.disks}
     xml = proof_definition.make_definition(
-        definition, name=identity.name, uuid=identity.uuid, disks=sockets, nvram=f"{folder}/{NVRAM}",
-        tap=f"proof{identity.uuid[-6:]}-", is_interactive=use == TRY,
-    )  # fmt: skip
+        definition,
+        name=identity.name,
+        uuid=identity.uuid,
+        disks=sockets,
+        nvram=f"{folder}/{NVRAM}",
+        tap=f"proof{identity.uuid[-6:]}-",
+        is_interactive=use == TRY,
+    )
     return GuestCopy(
-        guest=guest, backup=backup.id, identity=identity, xml=xml, folder=folder, sockets=sockets, files=files,
-        probe=probe, has_agent=has_agent, is_interactive=use == TRY,
-    )  # fmt: skip
+        guest=guest,
+        backup=backup.id,
+        identity=identity,
+        xml=xml,
+        folder=folder,
+        sockets=sockets,
+        files=files,
+        probe=probe,
+        has_agent=has_agent,
+        is_interactive=use == TRY,
+    )
 
 
 def room_error(host: Host, subject: str, sizes_kib: Sequence[int]) -> str:
@@ -136,7 +151,8 @@ def room_error(host: Host, subject: str, sizes_kib: Sequence[int]) -> str:
         free_kib=capacity.available_kib(),
         promised_kib=qemu_memory.untouched_kib(host, qemu_process.find_all_processes(host)),
     )
-    reason, free = start_checks.memory_error(need, subject, host.name()), shutil.disk_usage(nbdkit.SCRATCH).free
+    reason = start_checks.memory_error(need, subject, host.name())
+    free = shutil.disk_usage(nbdkit.SCRATCH).free
     if not reason and free < 2 * SMALLEST_SCRATCH:
         return f"{free // MIB} MiB are free in {nbdkit.SCRATCH} ({2 * SMALLEST_SCRATCH // MIB} MiB are needed)"
     return reason or ""
@@ -170,8 +186,12 @@ class CopyGroup:
 
     def __init__(self, host: Host, copies: Sequence[GuestCopy], check: Callable[[], None]) -> None:
         """``check`` raises if the copies were ended for another reason than their own."""
-        self._host, self._copies, self._check = host, copies, check
-        self._stack, self._begun, self._begun_at = contextlib.ExitStack(), host.now(), host.wall_clock()
+        self._host = host
+        self._copies = copies
+        self._check = check
+        self._stack = contextlib.ExitStack()
+        self._begun = host.now()
+        self._begun_at = host.wall_clock()
         # libvirt ends the copies with the connection that has started them, and a call that times out drops its own.
         self._starter, self.libvirt = (Libvirt(host, URI, lambda: CALL_LIMIT) for _ in range(2))
         self.owner = host.mode_and_owner(QEMU_FOLDER)[1]
@@ -196,7 +216,8 @@ class CopyGroup:
 
     @contextlib.contextmanager
     def _made_folder(self, copy: GuestCopy) -> Iterator[None]:
-        host, folders = self._host, (copy.folder, f"{TPM_FOLDER}/{copy.identity.uuid}")
+        host = self._host
+        folders = (copy.folder, f"{TPM_FOLDER}/{copy.identity.uuid}")
         with hold_copy(host, copy) as lock_path:
             # That of a command that was killed may not have ended yet.
             self._destroy(copy)
@@ -233,9 +254,13 @@ class CopyGroup:
         try:
             for copy, result in self._watch(limit_s):
                 record = ProofRecord(
-                    at=self._begun_at, id=copy.backup, state=result.state, seconds=result.at - self._begun,
-                    said=result.message, service=copy.probe if result.is_by_service else "",
-                )  # fmt: skip
+                    at=self._begun_at,
+                    id=copy.backup,
+                    state=result.state,
+                    seconds=result.at - self._begun,
+                    said=result.message,
+                    service=copy.probe if result.is_by_service else "",
+                )
                 if not record.has_passed:
                     self._check()
                 yield copy.guest, record
@@ -245,7 +270,8 @@ class CopyGroup:
             raise
 
     def _watch(self, limit_s: float) -> Iterator[tuple[GuestCopy, BootResult]]:
-        host, reader = self._host, StatisticsReader(self._host, URI, lambda: CALL_LIMIT)
+        host = self._host
+        reader = StatisticsReader(self._host, URI, lambda: CALL_LIMIT)
         waiting: list[tuple[GuestCopy, BootWatch]] = []
         for copy in self._copies:
             self._check()

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.backup_records import ANSWERS
 from kvmha.tools.domain import parse_tree
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.sandbox.copy_group import GuestCopy
     from kvmha.policy.backup_records import ProofRecord

@@ -9,13 +9,13 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import socket
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.tools.domain import proof_definition
 from kvmha.tools.network import dnsmasq, ip, netns, rtnetlink, service_probe
 from kvmha.tools.network.neighbour import ArpPort
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Sequence
     from typing import Union
@@ -46,7 +46,9 @@ class ProofNetwork:
 
     def __init__(self, host: Host, namespace: netns.Namespace, stack: contextlib.ExitStack) -> None:
         """``stack`` ends what the network starts."""
-        self._host, self._namespace, self._stack = host, namespace, stack
+        self._host = host
+        self._namespace = namespace
+        self._stack = stack
         self._of_node = tuple(rtnetlink.addresses())
         self._services: dict[str, Service] = {}
         self._addresses: dict[str, tuple[Interface, Interface]] = {}
@@ -109,8 +111,9 @@ class ProofNetwork:
         is_alone = len(copies) == 1
         offers = {
             self._addresses[copy.guest][0]: () if is_alone else proof_definition.list_macs(copy.xml)
-            for copy in copies if copy.guest in found
-        }  # fmt: skip
+            for copy in copies
+            if copy.guest in found
+        }
         with self._namespace.entered():
             try:
                 if offers:

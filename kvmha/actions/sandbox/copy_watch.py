@@ -6,6 +6,7 @@ import contextlib
 import functools
 import shutil
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data import live_cluster
 from kvmha.cluster.state import cluster_source, node_facts
@@ -19,7 +20,6 @@ from kvmha.tools.nbd import nbdkit
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.qemu import qemu_memory, qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -66,7 +66,9 @@ class CopyWatch:
     interval_s = 1.0
 
     def __init__(self, host: Host, subject: str, *copies: GuestIdentity) -> None:
-        self._host, self._subject, self._copies = host, subject, copies
+        self._host = host
+        self._subject = subject
+        self._copies = copies
         self._is_over = threading.Event()
         self._threads = [threading.Thread(target=self._run, args=(self._find_reason_here,), daemon=True)]
         self._least_free = shutil.disk_usage(nbdkit.SCRATCH).free // 2
@@ -113,7 +115,8 @@ class CopyWatch:
 
     def _read_claimed_kib(self) -> int:
         """Return the ordinary memory of the guests that agents are about to start."""
-        host, claimed_kib = self._host, 0
+        host = self._host
+        claimed_kib = 0
         for name in host.list_names(qemu_memory.CLAIMS):
             with contextlib.suppress(OSError, KeyError, ValueError):
                 rows = dict(line.split("=", 1) for line in host.read(f"{qemu_memory.CLAIMS}/{name}").splitlines())
@@ -131,8 +134,10 @@ class ProofWatch(CopyWatch):
     def __init__(self, host: Host, guest: str, proof: GuestIdentity) -> None:
         super().__init__(host, guest, proof)
         self._threads.append(threading.Thread(target=self._run, args=(self._find_reason_in_cluster,), daemon=True))
-        self._configured_at, self._next = self._read_change(), host.now() + CLUSTER_INTERVAL_S
-        self._claims, self._guests = self._read_claims(), self._find_guests()
+        self._configured_at = self._read_change()
+        self._next = host.now() + CLUSTER_INTERVAL_S
+        self._claims = self._read_claims()
+        self._guests = self._find_guests()
 
     def __enter__(self) -> CopyWatch:
         self._reason = node_obstacle(self._host, cluster_source.gather_live_snapshot(self._host))
@@ -152,10 +157,12 @@ class ProofWatch(CopyWatch):
         return ""
 
     def _find_reason_in_cluster(self) -> str:
-        changed_at, now = self._read_change(), self._host.now()
+        changed_at = self._read_change()
+        now = self._host.now()
         if changed_at == self._configured_at and now < self._next:
             return ""
-        self._configured_at, self._next = changed_at, now + CLUSTER_INTERVAL_S
+        self._configured_at = changed_at
+        self._next = now + CLUSTER_INTERVAL_S
         if self._are_guests_moved():
             return GUESTS_MOVED
         try:

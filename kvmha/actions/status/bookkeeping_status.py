@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.state import unwritable_files
 from kvmha.policy.protection import REDUCED, WELL, ProtectionPoint
 from kvmha.remedy import advise, join, with_condition
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 

@@ -7,6 +7,8 @@ An error that rests on an assumption is reduced, and leaves the time.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster import check
 from kvmha.cluster.check.rule import ERROR, run_rules
 from kvmha.policy.formats import format_duration
@@ -14,7 +16,6 @@ from kvmha.policy.protection import BAD, NOT_PROTECTED, REDUCED, WELL, Protectio
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, join, remedies_of
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
@@ -27,38 +28,82 @@ POINT = "check"
 
 CHECK = "kvmha cluster check --live"
 
-WARNINGS = frozenset((
-    "start-timeout", "monitor-timeout", "monitor-slow", "on-fail-idle", "cold-start", "cpu-lacking", "cpu-of-host",
-    "endless-locks", "tie-missing",
-))  # fmt: skip
+WARNINGS = frozenset(
+    (
+        "start-timeout",
+        "monitor-timeout",
+        "monitor-slow",
+        "on-fail-idle",
+        "cold-start",
+        "cpu-lacking",
+        "cpu-of-host",
+        "endless-locks",
+        "tie-missing",
+    )
+)
 """The warnings and notes that count too, as reduced: with each of them a guest may stay down, or has to
 be restarted for a maintenance."""
 
-STAYS_DOWN = frozenset((
-    # The other nodes lose their quorum.
-    "quorum-provider", "two-node-missing", "device-sync-timeout", "device-inside", "device-votes", "sbd-diskless-pair",
-    "sbd-device-sync",
-    # The fencing fails, or hits another node.
-    "fencing-level-stranger", "fencing-timeout", "fencing-outlet", "fencing-same-device", "fencing-on-node",
-    "fencing-option-unit", "sbd-stonith-timeout", "sbd-watchdog-turn", "sbd-watchdog-reserve", "sbd-watchdog-unset",
-    "sbd-no-watchdog", "sbd-node-name",
-    # Nothing starts the guest.
-    "monitor-missing", "on-fail-idle", "ticket-unknown",
-    # The start fails.
-    "same-guest", "same-uuid", "same-disk", "endless-locks", "local-disk", "secret-differs", "cpu-lacking",
-    "start-timeout", "lock-timeout", "storage-untied", "drbd-handlers", "drbd-no-clone", "drbd-promoted-max",
-    "drbd-promote-time", "drbd-untied",
-))  # fmt: skip
+STAYS_DOWN = frozenset(
+    (
+        # The other nodes lose their quorum.
+        "quorum-provider",
+        "two-node-missing",
+        "device-sync-timeout",
+        "device-inside",
+        "device-votes",
+        "sbd-diskless-pair",
+        "sbd-device-sync",
+        # The fencing fails, or hits another node.
+        "fencing-level-stranger",
+        "fencing-timeout",
+        "fencing-outlet",
+        "fencing-same-device",
+        "fencing-on-node",
+        "fencing-option-unit",
+        "sbd-stonith-timeout",
+        "sbd-watchdog-turn",
+        "sbd-watchdog-reserve",
+        "sbd-watchdog-unset",
+        "sbd-no-watchdog",
+        "sbd-node-name",
+        # Nothing starts the guest.
+        "monitor-missing",
+        "on-fail-idle",
+        "ticket-unknown",
+        # The start fails.
+        "same-guest",
+        "same-uuid",
+        "same-disk",
+        "endless-locks",
+        "local-disk",
+        "secret-differs",
+        "cpu-lacking",
+        "start-timeout",
+        "lock-timeout",
+        "storage-untied",
+        "drbd-handlers",
+        "drbd-no-clone",
+        "drbd-promoted-max",
+        "drbd-promote-time",
+        "drbd-untied",
+    )
+)
 """The rules with which a guest would not come back, but for those that the prediction counts itself, node by node:
 missing fence devices, files and capacity."""
 
 SAID_BY = {
-    "fencing-off": "fencing", "fencing-none": "fencing", "fencing-disabled": "fencing", "fencing-self": "fencing",
+    "fencing-off": "fencing",
+    "fencing-none": "fencing",
+    "fencing-disabled": "fencing",
+    "fencing-self": "fencing",
     "stop-all": "management",
-}  # fmt: skip
+}
 """Rules whose finding has no line of its own while that point is bad."""
 
-MOST_LINES, MOST_SUBJECTS, MOST_STEPS = 5, 3, 3
+MOST_LINES = 5
+MOST_SUBJECTS = 3
+MOST_STEPS = 3
 
 RULES = {rule.id: rule for rule in check.RULES if rule.severity == ERROR or rule.id in WARNINGS}
 
@@ -142,7 +187,8 @@ def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> Protec
         remedy = advise(CHECK, f"lists {len(steps)} steps")
     elif age and not any("--publish" in each.words for each in remedies_of(remedy)):
         remedy += "; nodes report each hour, and " + advise(CHECK, "asks them now")
-    level, doubt = BAD if _is_bad(finding) else REDUCED, ", in the worst case" * finding.is_assumed
+    level = BAD if _is_bad(finding) else REDUCED
+    doubt = ", in the worst case" if finding.is_assumed else ""
     message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
     guests = tuple(guest.name for guest in snapshot.guests if guest.name in finding.subjects)
     return ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy, guests=guests)

@@ -7,6 +7,7 @@ import functools
 import math
 import tempfile
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha import HELD_ROLE_PREFIX
 from kvmha.actions.guest_config import lost_configurations
@@ -49,7 +50,6 @@ from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_order, node_status, own_properties, pool_disks
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -74,7 +74,8 @@ class SchedulerAnswers:
     """The scheduler's answers for a cluster, cached until its CIB or its status changes."""
 
     def __init__(self) -> None:
-        self.cib, self.state = "", ""
+        self.cib = ""
+        self.state = ""
         self.left_down: dict[str, dict[str, str]] | None = None
         """By node, the guests that its loss leaves down, with the reasons; None until it is asked."""
         self.domains = NodeDomains()
@@ -92,7 +93,9 @@ class SchedulerAnswers:
         """Ask again if the cluster has changed."""
         if self.is_outdated(source):
             self.state = crm_simulate.query_state(host, source.text, folder=folder)
-            self.cib, self._status, self.left_down = source.text, source.status, None
+            self.cib = source.text
+            self._status = source.status
+            self.left_down = None
 
 
 def gather_status(
@@ -184,7 +187,8 @@ def _query_all(host: Host, scheduler: _Scheduler, answers: SchedulerAnswers, fol
         lambda: command_status.query_claims(host) if source.status is not None else None,
     )
     if answers.answering != libvirt.answered:
-        answers.answering, answers.left_down = libvirt.answered, None
+        answers.answering = libvirt.answered
+        answers.left_down = None
     return _LiveAnswers(libvirt=libvirt, reports=reports, power=power, local_drbd=local_drbd, claims=held)
 
 
@@ -274,7 +278,9 @@ class _Scheduler:
     """Pacemaker's scheduler on the cluster as it is: asked at most once what it would do without any event."""
 
     def __init__(self, host: Host, source: Source, folder: str) -> None:
-        self._host, self.source, self._folder = host, source, folder
+        self._host = host
+        self.source = source
+        self._folder = folder
         self._now: crm_simulate.Transition | None = None
         # Several threads ask at once, and would share the files. cached_property has no lock since Python 3.12.
         self._lock = threading.Lock()
@@ -384,7 +390,8 @@ def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[
     """
     left = {}
     for guest in live.primitives():
-        domain, seen = guest.params.get("domain", ""), status.resource(guest.id)
+        domain = guest.params.get("domain", "")
+        seen = status.resource(guest.id)
         runs_here = seen is not None and own_name(host, seen.nodes) in seen.nodes
         is_kept = host.exists(f"{qemu_process.DEFINITIONS_FOLDER}/{domain}.xml")
         if guest.params.get("definition") == "cluster" and is_kept and not runs_here:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.command_frame import claims, unfinished
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
@@ -10,7 +12,6 @@ from kvmha.policy.claims import describe
 from kvmha.policy.protection import BAD, WELL, ProtectionPoint
 from kvmha.remedy import join, with_condition
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.state.node_domains import choose_uris
@@ -19,7 +20,6 @@ from kvmha.remedy import advise
 from kvmha.tools import libvirt
 from kvmha.tools.domain import has_connected_agent
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

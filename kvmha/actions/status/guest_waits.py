@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.policy.run_state import PAUSED, RUNNING, WAITING
 from kvmha.policy.start_order import WAIT_ATTRIBUTE, WAIT_LIMIT_S, start_waves
 from kvmha.tools.pacemaker import attrd_updater
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 

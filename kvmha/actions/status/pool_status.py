@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.pools import replica_bans, stored_samples
 from kvmha.errors import UserError
 from kvmha.policy import pool_state
@@ -9,7 +11,6 @@ from kvmha.policy.protection import UNKNOWN, ProtectionPoint
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -27,7 +28,9 @@ def with_pools(host: Host, status: ProtectionStatus, live: Cib, pools: Sequence[
         disks = pool_disks.read(live)
     except UserError as error:
         return status.replace(points=(*status.points, ProtectionPoint(name=POINT, level=UNKNOWN, said=str(error))))
-    stored, now, in_use = stored_samples.read_latest(host), host.wall_clock(), {disk.pool for disk in disks.values()}
+    stored = stored_samples.read_latest(host)
+    now = host.wall_clock()
+    in_use = {disk.pool for disk in disks.values()}
     samples = [stored_samples.find_sample(stored, pool) for pool in pools]
     samples = [replica_bans.with_problems(each, live, disks.values()) for each in samples]
     states = stored_samples.judge_pools((each for each in samples if each.at or each.name in in_use), disks, now=now)

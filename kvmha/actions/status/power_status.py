@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.nodes import own_name
 from kvmha.nodes.parallel import run_parallel
@@ -13,7 +14,6 @@ from kvmha.remedy import advise
 from kvmha.tools import nut
 from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -31,13 +31,17 @@ END_IT = "kvmha cluster start"
 
 def gather_points(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
     """Return the points of the running cluster; none without a UPS and with nothing under way."""
-    status, root, now = source.status, source.document.root, host.wall_clock()
+    status = source.status
+    root = source.document.root
+    now = host.wall_clock()
     if status is None:
         return ()
     return (
-        *_judge_upses(host, source.upses, status), *_judge_hold(root, status, now), *_judge_drains(root, status, now),
+        *_judge_upses(host, source.upses, status),
+        *_judge_hold(root, status, now),
+        *_judge_drains(root, status, now),
         *_judge_notes(host, source.document.records, status),
-    )  # fmt: skip
+    )
 
 
 def _point(level: str, text: str, remedy: str = "", guests: Iterable[str] = ()) -> ProtectionPoint:
@@ -80,13 +84,14 @@ def _format_age(since: float | None, now: float) -> str:
 
 
 def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[ProtectionPoint]:
-    held, left_s = sorted(shutdown_hold.list_held(root)), shutdown_hold.read_end(root) - now
+    held = sorted(shutdown_hold.list_held(root))
+    left_s = shutdown_hold.read_end(root) - now
     if not held:
         return
     if left_s <= 0:
         yield _point(WELL, f"the hold of a shutdown expired {format_duration(-left_s)} ago")
         return
-    names = ", ".join(held[:3]) + " ..." * (len(held) > 3)
+    names = ", ".join(held[:3]) + (" ..." if len(held) > 3 else "")
     hold = f"{names}: held{_format_age(shutdown_hold.read_beginning(root), now)}"
     owners = [node.name for node in status.nodes if node.is_online and ATTRIBUTE in node.attributes]
     if owners:

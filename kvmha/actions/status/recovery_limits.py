@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import json
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.alert import Alert
@@ -16,7 +17,6 @@ from kvmha.policy.recovery_objectives import LastVerdict
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
@@ -78,7 +78,8 @@ def _describe_last_change(host: Host) -> str:
     except (CommandError, UserError):
         return ""
     by = " with ".join(filter(None, (root.get("update-user"), root.get("update-client"))))
-    on, written_at = root.get("update-origin"), root.get("cib-last-written")
+    on = root.get("update-origin")
+    written_at = root.get("cib-last-written")
     parts = [part for part in (by and f"by {by}", on and f"on {on}", written_at and f"at {written_at}") if part]
     return f"the configuration was last changed {' '.join(parts)}" if parts else ""
 
@@ -90,9 +91,11 @@ def _limit_alert(entry: RecoveryObjective, before: LastVerdict | None, last_chan
         last_change,
     )
     return Alert(
-        kind="recovery-limit", subject=entry.guest, facts={"limit_s": f"{entry.limit_s:g}"},
+        kind="recovery-limit",
+        subject=entry.guest,
+        facts={"limit_s": f"{entry.limit_s:g}"},
         sentence="; ".join(filter(None, parts)),
-    )  # fmt: skip
+    )
 
 
 def _describe_prediction(before: LastVerdict | None) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import site_yaml
 from kvmha.cluster.state import cluster_source, site_state
 from kvmha.errors import UserError
@@ -12,7 +14,6 @@ from kvmha.tools.pacemaker import absences, cib, crm_mon
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -44,7 +45,8 @@ def gather_site(host: Host) -> SiteStatus:
 
 def read_machine(host: Host) -> SiteStatus:
     """Return the status of a single machine that stands by. Raises UserError."""
-    settings, state = site_yaml.read(host).site, site_state.read_machine_state(host)
+    settings = site_yaml.read(host).site
+    state = site_state.read_machine_state(host)
     return site_status.judge_standby(settings, state, now=host.wall_clock())
 
 
@@ -72,12 +74,14 @@ def _judge_cluster(
     if settings.standby:
         notes = {resource.id: resource.meta.get(kept_stopped.LEAVING, "") for resource in live.primitives()}
         stopped = {name for name, note in notes.items() if note.startswith(kept_stopped.SITE)}
-        records, running = absences.parse_all(own_properties.read(live, absences.BLOCK)), set(running)
+        records = absences.parse_all(own_properties.read(live, absences.BLOCK))
+        running = set(running)
         # After a loss the agent refuses these at once. The cluster records that later, and only with quorum.
-        for taken in watch.taken if watch is not None and watch.standby == settings.standby else ():
-            record = records.get(taken.uuid.lower()) or records.get(taken.guest)
-            if taken.guest in notes.keys() - running and (record is None or record.turn < taken.turn):
-                stopped.add(taken.guest)
+        if watch is not None and watch.standby == settings.standby:
+            for taken in watch.taken:
+                record = records.get(taken.uuid.lower()) or records.get(taken.guest)
+                if taken.guest in notes.keys() - running and (record is None or record.turn < taken.turn):
+                    stopped.add(taken.guest)
         return site_status.judge_home(settings, stopped, running, now=now, absences=records.values(), watch=watch)
     try:
         guests = {resource.id for resource in live.primitives()}

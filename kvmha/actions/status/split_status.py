@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import CommandError
 from kvmha.policy import survivor
 from kvmha.policy.protection import WELL
 from kvmha.policy.protection.node_points import judge_split
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import claims
 from kvmha.actions.status.cluster_status import SchedulerAnswers, gather_status
@@ -15,7 +16,6 @@ from kvmha.policy import backup_plan, node_room
 from kvmha.record import plain
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
@@ -45,13 +45,17 @@ def format_status(snapshot: ClusterSnapshot, status: ProtectionStatus) -> dict[s
             del values[name]
     backups = backup_plan.judge_backups(snapshot, now=snapshot.at) if snapshot.at is not None else ()
     return {
-        **values, "resources": plain(snapshot.resources), "unread": plain(snapshot.unread),
-        "cluster": snapshot.cluster, "is_quorate": snapshot.is_quorate, "room": plain(node_room.list_room(snapshot)),
+        **values,
+        "resources": plain(snapshot.resources),
+        "unread": plain(snapshot.unread),
+        "cluster": snapshot.cluster,
+        "is_quorate": snapshot.is_quorate,
+        "room": plain(node_room.list_room(snapshot)),
         "backups": [
             {"guest": each.guest, "age_s": each.age_s, "is_well": each.is_well, "at": each.last and each.last.at}
             for each in backups
         ],
-    }  # fmt: skip
+    }
 
 
 class StatusFeed:
@@ -64,15 +68,22 @@ class StatusFeed:
     """
 
     def __init__(self, host: Host, files: ClusterFiles, *, losses: int, send: Callable[[dict[str, Any]], None]) -> None:
-        self._host, self._files, self._losses, self._send = host, files, losses, send
-        self._node, self._answers = own_name(host), SchedulerAnswers()
-        self._version, self._earliest, self._latest = "", 0.0, 0.0
+        self._host = host
+        self._files = files
+        self._losses = losses
+        self._send = send
+        self._node = own_name(host)
+        self._answers = SchedulerAnswers()
+        self._version = ""
+        self._earliest = 0.0
+        self._latest = 0.0
 
     def run(self) -> None:
         """Send until the process is ended."""
         for _ in self._host.poll(math.inf, CHECK_INTERVAL_S):
             try:
-                version, now = self._check(), self._host.now()
+                version = self._check()
+                now = self._host.now()
                 if now >= self._earliest and (version != self._version or now >= self._latest):
                     self._gather()
                     self._version = version
@@ -93,15 +104,21 @@ class StatusFeed:
         return version + mark
 
     def _gather(self) -> None:
-        host, answers, began = self._host, self._answers, self._host.now()
+        host = self._host
+        answers = self._answers
+        began = self._host.now()
         try:
             snapshot, status = host.call_watched(
                 lambda: gather_status(host, self._files, losses=self._losses, answers=answers),
-                self._check, interval=CHECK_INTERVAL_S, what="the status", timeout=GATHER_TIMEOUT_S,
-            )  # fmt: skip
+                self._check,
+                interval=CHECK_INTERVAL_S,
+                what="the status",
+                timeout=GATHER_TIMEOUT_S,
+            )
         finally:
             now = host.now()
-            self._earliest, self._latest = now + min(REST * (now - began), KEPT_S), now + KEPT_S
+            self._earliest = now + min(REST * (now - began), KEPT_S)
+            self._latest = now + KEPT_S
         self._report(status=format_status(snapshot, status))
 
     def _report(self, **values: Any) -> None:

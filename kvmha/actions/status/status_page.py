@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import datetime
 import os
+from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.actions.status import second_site
@@ -28,7 +29,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools.xml_text import escape
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -134,10 +134,12 @@ def gather_content(
 
 def format_page(content: PageContent, *, refresh_s: int = REFRESH_S, metrics_url: str = "") -> str:
     """Return the page as HTML."""
-    snapshot, status = content.snapshot, content.status
+    snapshot = content.snapshot
+    status = content.status
     name = f"Cluster {snapshot.cluster}" if snapshot is not None and snapshot.cluster else "Cluster"
     if snapshot is None or status is None:
-        title, main = f"{name}: no answer", _describe_silence(content)
+        title = f"{name}: no answer"
+        main = _describe_silence(content)
     else:
         title = f"{name}: {status.level}"
         entries = recovery_objectives.compare_recoveries(status.guests, content.outages, now=content.at)
@@ -230,10 +232,15 @@ def _replicas(site: SiteStatus | None) -> str:
     if site is None or not site.replicas:
         return ""
     rows = [
-        (each.guest, each.said, site_status.format_rehearsal(each), site_status.format_changes(each),
-         "; ".join((*each.problems, *each.remarks)))
+        (
+            each.guest,
+            each.said,
+            site_status.format_rehearsal(each),
+            site_status.format_changes(each),
+            "; ".join((*each.problems, *each.remarks)),
+        )
         for each in site.replicas
-    ]  # fmt: skip
+    ]
     table = make_table(("guest", "replica", "rehearsal", "changes", "remarks"), rows, 0)
     return f"<h2>Replicas of {escape(site.of)}</h2>\n{table}{make_paragraph(site_status.format_pull(site), 'dim')}"
 
@@ -266,9 +273,13 @@ def _outages(content: PageContent) -> str:
 
 def _drills(content: PageContent) -> str:
     rows = [
-        (_format_time(drill.begun_at)[:-3], drill.order.drill, drill.order.guest or drill.order.node,
-         drill.result if drill.result == PASSED or not drill.message else f"{drill.result}: {drill.message}")
+        (
+            _format_time(drill.begun_at)[:-3],
+            drill.order.drill,
+            drill.order.guest or drill.order.node,
+            drill.result if drill.result == PASSED or not drill.message else f"{drill.result}: {drill.message}",
+        )
         for drill in reversed(content.drills[-MAX_ROWS:])
-    ]  # fmt: skip
+    ]
     table = make_table(("UTC", "drill", "of", "result"), rows, 0) if rows else make_paragraph("None was run.")
     return f"<h2>Last drills from {escape(content.node)}</h2>\n{table}"

@@ -78,10 +78,11 @@ def _add_run(verbs: Any) -> None:
     parser.add_argument("guests", metavar="GUEST", nargs="*", help="the guests to back up")
     parser.add_argument("--all", action="store_true", help="all guests that have backups")
     parser.add_argument(
-        "--due", action="store_true",
+        "--due",
+        action="store_true",
         help="back up the guests that are due on this node, and test one backup by starting it (kvmha-backup.timer "
         "does so every 5 minutes)",
-    )  # fmt: skip
+    )
     parser.add_argument(
         "--full", action="store_true", help="read each disk in full, and ignore the record of changed blocks"
     )
@@ -108,9 +109,10 @@ def _add_prove(verbs: Any) -> None:
     )
     parser.add_argument("guest", metavar="GUEST", help="the guest's name")
     parser.add_argument(
-        "--service", metavar="PROBE",
+        "--service",
+        metavar="PROBE",
         help="tcp://HOST:PORT or http://HOST:PORT/PATH; by default the guest's service.probe in cluster.yaml",
-    )  # fmt: skip
+    )
     add_change_options(parser)
     parser.set_defaults(handler=run_late("backup_prove.prove"))
 
@@ -130,10 +132,13 @@ def _add_restore(verbs: Any) -> None:
     )
     parser.add_argument("guest", metavar="GUEST", nargs="?", help="the guest's name; it may have been removed since")
     parser.add_argument(
-        "fields", metavar="FIELD=VALUE", nargs="*", default=[],
+        "fields",
+        metavar="FIELD=VALUE",
+        nargs="*",
+        default=[],
         help="for a guest that is added: pool=NAME; network=BRIDGE, none, or pairs such as br0:br20,br1:br21; and "
         "fields of a guest in cluster.yaml",
-    )  # fmt: skip
+    )
     where = parser.add_mutually_exclusive_group()
     where.add_argument("--as", dest="folder", metavar="FOLDER", help="write to this new folder")
     where.add_argument(
@@ -141,26 +146,33 @@ def _add_restore(verbs: Any) -> None:
     )
     where.add_argument("--new", metavar="NAME", help="make a second guest, with its own UUID and MAC addresses")
     where.add_argument(
-        "--all", action="store_true",
+        "--all",
+        action="store_true",
         help="add all guests of the repository that the cluster lacks, with their names, UUIDs and MAC addresses",
-    )  # fmt: skip
+    )
     parser.add_argument("--stopped", action="store_true", help="do not start a guest that is added")
     parser.add_argument(
         "--unencrypted", action="store_true", help="restore disks that libvirt encrypted into a pool, unencrypted"
     )
     _add_choice(parser)
     parser.add_argument(
-        "--disk", dest="disks", metavar="DISK", action="append", default=[],
+        "--disk",
+        dest="disks",
+        metavar="DISK",
+        action="append",
+        default=[],
         help="only this disk, such as vda (can be repeated)",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--confirm", metavar="GUEST",
+        "--confirm",
+        metavar="GUEST",
         help="the guest's name again, or with --all that of the cluster: continue without a question",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--verify", action="store_true",
+        "--verify",
+        action="store_true",
         help="read the whole backup once before the guest's disks are touched; that takes twice as long",
-    )  # fmt: skip
+    )
     add_override(parser, "continue although the backup is of another guest or disk, or a node lacks what it needs")
     add_repository(parser)
     add_change_options(parser)
@@ -179,9 +191,12 @@ def _add_files(verbs: Any) -> None:
     parser.add_argument("path", metavar="PATH", help="a file or folder of the guest, such as /etc/nginx")
     parser.add_argument("--to", metavar="FOLDER", help="copy it into this folder; nothing there is overwritten")
     parser.add_argument(
-        "--from", dest="device", metavar="DEVICE", default="",
+        "--from",
+        dest="device",
+        metavar="DEVICE",
+        default="",
         help="PATH is in this file system, such as /dev/sdb1; by default as the guest's system mounts them",
-    )  # fmt: skip
+    )
     _add_choice(parser)
     add_repository(parser)
     add_change_options(parser)
@@ -206,9 +221,11 @@ def _add_maintenance(verbs: Any) -> None:
         "cluster does so each week. Exit code 0: done; 1: the repository failed; 2: bad input.",
     )
     prune.add_argument(
-        "file", metavar="FILE", nargs="?",
+        "file",
+        metavar="FILE",
+        nargs="?",
         help="use the settings of this cluster.yaml, for all guests in the repository; needs no cluster",
-    )  # fmt: skip
+    )
     prune.set_defaults(handler=run_late("backup_maintenance.prune"))
     remove = verbs.add_parser(
         "remove",
@@ -231,8 +248,9 @@ def _add_choice(parser: argparse.ArgumentParser) -> None:
     """Add the options that choose a backup."""
     choice = parser.add_mutually_exclusive_group()
     choice.add_argument(
-        "--at", metavar="TIME",
+        "--at",
+        metavar="TIME",
         help="the last backup up to this time, such as 2026-12-24, '2026-12-24 13:30' or '2026-10-25 02:30+02:00'; by "
         "default the newest",
-    )  # fmt: skip
+    )
     choice.add_argument("--id", metavar="ID", help="this backup, as kvmha backup list shows it")

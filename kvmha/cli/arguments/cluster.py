@@ -30,13 +30,17 @@ def add(subparsers: Any) -> None:
     )
     verb.add_argument("description", metavar="cluster.yaml", help="the description of the cluster")
     verb.add_argument(
-        "--out", metavar="DIR", required=True,
+        "--out",
+        metavar="DIR",
+        required=True,
         help="the folder to write to: new, empty, or with an earlier rendering that was not changed since",
-    )  # fmt: skip
+    )
     verb.add_argument(
-        "--flavour", choices=FLAVOURS, default="pcs",
+        "--flavour",
+        choices=FLAVOURS,
+        default="pcs",
         help="the tool that sets the cluster up: pcs (the default), crmsh, or Pacemaker's own cibadmin",
-    )  # fmt: skip
+    )
     add_change_options(verb)
     verb.set_defaults(handler=run_late("cluster.render_files"))
     verb = verbs.add_parser(
@@ -74,14 +78,16 @@ def add_setup_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of a command that prepares hosts, and then applies the description."""
     _add_arguments(parser)
     parser.add_argument(
-        "--certificates", metavar="DIR",
+        "--certificates",
+        metavar="DIR",
         help="the folder with the authority's key and the hosts' certificates (default: certificates, beside "
         "cluster.yaml)",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--replace-certificates", action="store_true",
+        "--replace-certificates",
+        action="store_true",
         help="give all hosts certificates of that folder's authority, or of a new one if its key is lost",
-    )  # fmt: skip
+    )
     _add_permissions(parser)
 
 
@@ -95,10 +101,12 @@ def _add_describe(verbs: Any) -> None:
         "Exit code 0: it can be applied; 1: it needs corrections first; 2: refused.",
     )
     verb.add_argument(
-        "description", metavar="cluster.yaml", nargs="?",
+        "description",
+        metavar="cluster.yaml",
+        nargs="?",
         help="the new file, which has the passwords, and which only its owner can read (default: print it, with ... in "
         "place of passwords)",
-    )  # fmt: skip
+    )
     add_change_options(verb)
     verb.set_defaults(handler=run_late("cluster_describe.describe"))
 
@@ -113,23 +121,29 @@ def _add_check(verbs: Any) -> None:
         "guests of a lost node are away. Exit code 0: no finding of the severity error; 1: at least one; 2: bad input.",
     )
     check.add_argument(
-        "description", metavar="cluster.yaml", nargs="?",
+        "description",
+        metavar="cluster.yaml",
+        nargs="?",
         help="the description of the cluster; with --live or --cib, for sizes and limits of guests "
         "(default: the one that was applied last)",
-    )  # fmt: skip
+    )
     check.add_argument("--live", action="store_true", help="check the running cluster, on one of its nodes")
     check.add_argument("--corosync-conf", metavar="FILE", help="check this corosync.conf")
     check.add_argument(
         "--cib", metavar="FILE", help="check this CIB (the output of cibadmin --query) or cluster report"
     )
     check.add_argument(
-        "--facts", metavar="FILE", action="append", default=[],
+        "--facts",
+        metavar="FILE",
+        action="append",
+        default=[],
         help="the output of `kvmha cluster facts` on a node; once for each node",
-    )  # fmt: skip
+    )
     check.add_argument(
-        "--via", metavar="COMMAND",
+        "--via",
+        metavar="COMMAND",
         help="with --live: the command that reaches the other nodes; %%n is the node (default: ssh as root)",
-    )  # fmt: skip
+    )
     check.add_argument("--rules", action="store_true", help="list all rules, and check nothing")
     check.add_argument("--json", action="store_true", help="as JSON")
     check.set_defaults(handler=run_late("cluster_check.check_cluster"))
@@ -147,21 +161,27 @@ def _add_check(verbs: Any) -> None:
     )
     facts_parser.add_argument("--dry-run", action="store_true", help="do not tell the cluster which files are missing")
     facts_parser.add_argument(
-        "--publish", action="store_true",
+        "--publish",
+        action="store_true",
         help="only tell the cluster these facts, and which files of guests are missing here, for kvmha status "
         "(kvmha-start-files.timer does so every hour)",
-    )  # fmt: skip
+    )
     facts_parser.add_argument(
-        "--host", action="store_true", dest="about_host",
+        "--host",
+        action="store_true",
+        dest="about_host",
         help="only what `kvmha host check` needs: the machine, and the storage of the guests",
-    )  # fmt: skip
+    )
     facts_parser.add_argument(
         "--measure", action="store_true", help="with --host: also measure how fast the guests' file systems write"
     )
     facts_parser.add_argument(
-        "--format", type=int, choices=(1, 2), default=1,
+        "--format",
+        type=int,
+        choices=(1, 2),
+        default=1,
         help="1 is read by every release (default); 2 has what all rules need, such as the guests' disks",
-    )  # fmt: skip
+    )
     facts_parser.add_argument("--of-definition", action="store_true", help=argparse.SUPPRESS)
     facts_parser.set_defaults(handler=run_late("cluster_check.print_facts"))
     watch = verbs.add_parser(
@@ -223,13 +243,15 @@ def _add_shutdown(verbs: Any) -> None:
     verb.add_argument("--confirm", metavar="CLUSTER", help="the cluster's name, instead of typing it")
     callers = verb.add_mutually_exclusive_group()
     callers.add_argument(
-        "--ups", action="store_true",
+        "--ups",
+        action="store_true",
         help="for upsmon: refuse nothing, and only drain this node if the others have a UPS with mains power",
-    )  # fmt: skip
+    )
     callers.add_argument(
-        "--boot", action="store_true",
+        "--boot",
+        action="store_true",
         help="only let the guests start after a shutdown (kvmha-shutdown-boot.service does so)",
-    )  # fmt: skip
+    )
     callers.add_argument("--at-node", help=argparse.SUPPRESS)
     add_change_options(verb)
     verb.set_defaults(handler=run_late("cluster_shutdown.shut_down"))
@@ -245,13 +267,19 @@ def _add_start(verbs: Any) -> None:
         "joined, a guest does not run, or a loss is not accepted; 2: refused, or not confirmed.",
     )
     verb.add_argument(
-        "--without", metavar="NODE", action="append", default=[],
+        "--without",
+        metavar="NODE",
+        action="append",
+        default=[],
         help="a dead node: its fence device switches it off; repeat the option for every missing node",
-    )  # fmt: skip
+    )
     verb.add_argument(
-        "--confirm", metavar="NODE", action="append", default=[],
+        "--confirm",
+        metavar="NODE",
+        action="append",
+        default=[],
         help="confirm that this node has no power; needed only if no fence device answers",
-    )  # fmt: skip
+    )
     verb.add_argument(
         "--accept-loss", action="store_true", help="promote DRBD although the dead node may have newer data"
     )
@@ -266,14 +294,16 @@ def _add_start(verbs: Any) -> None:
         help="how long to wait at each step (default: %(default)s)",
     )
     verb.add_argument(
-        "--boot", action="store_true",
+        "--boot",
+        action="store_true",
         help="only wait for the other nodes after a shutdown (kvmha-cold-start.service does so before Pacemaker)",
-    )  # fmt: skip
+    )
     verb.add_argument(
-        "--due", action="store_true",
+        "--due",
+        action="store_true",
         help="only clean up after a shutdown or a fencing that a dead node left unfinished (kvmha-power.timer does "
         "so every minute)",
-    )  # fmt: skip
+    )
     add_change_options(verb)
     verb.set_defaults(handler=run_late("cluster_start.run"))
 
@@ -284,10 +314,11 @@ def _add_permissions(verb: argparse.ArgumentParser) -> None:
         "--allow-restart", action="store_true", help="continue although resources would restart, move or stop"
     )
     verb.add_argument(
-        "--override", action="store_true",
+        "--override",
+        action="store_true",
         help="continue although a node lacks files of a guest, or a guest would not fit after the loss of a node; "
         "log that",
-    )  # fmt: skip
+    )
     verb.add_argument(
         "--override-check", action="store_true", help="continue despite errors of kvmha cluster check, and log that"
     )
@@ -296,6 +327,9 @@ def _add_permissions(verb: argparse.ArgumentParser) -> None:
 def _add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("description", metavar="cluster.yaml", help="the description of the cluster")
     parser.add_argument(
-        "--overwrite", action="append", default=[], metavar="ID",
+        "--overwrite",
+        action="append",
+        default=[],
+        metavar="ID",
         help="replace the changes made by hand on this item, or on all",
-    )  # fmt: skip
+    )

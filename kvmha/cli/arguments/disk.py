@@ -27,33 +27,48 @@ def add(subparsers: Any) -> None:
     listing.add_argument("--json", action="store_true", help="as JSON")
     listing.set_defaults(handler=run_late("disk.print_disks"))
 
-    adding = _add_verb(verbs, "add", "add a disk to a guest", "Make a disk in a pool, or take an unused one, and give "
-                       "it to a guest.", has_disk=False)  # fmt: skip
+    adding = _add_verb(
+        verbs,
+        "add",
+        "add a disk to a guest",
+        "Make a disk in a pool, or take an unused one, and give it to a guest.",
+        has_disk=False,
+    )
     adding.add_argument(
-        "words", metavar="SIZE", nargs="+",
+        "words",
+        metavar="SIZE",
+        nargs="+",
         help="a size such as 100G, or the name of an unused disk; then pool=NAME (default: the first pool) and "
         "bus=virtio, scsi, sata or ide (default: that of its boot disk)",
-    )  # fmt: skip
+    )
     growing = _add_verb(verbs, "grow", "grow a disk", "Grow a disk, and tell the guest.")
     growing.add_argument(
         "size", metavar="SIZE", nargs="+", help="the new size, such as 60G, or the increase, such as +10G"
     )
     moving = _add_verb(
-        verbs, "move", "move a disk into a pool",
+        verbs,
+        "move",
+        "move a disk into a pool",
         "Copy a disk into a pool, and switch the guest to the copy. A running guest is paused for the moment "
         "of the switch. The old disk is kept for seven days, and for ever if kvmha has not made it.",
-    )  # fmt: skip
+    )
     moving.add_argument("pool", metavar="POOL", nargs="?", default="", help="the pool")
     moving.add_argument("--bandwidth", metavar="MIB", type=int, default=0, help="copy at most this many MiB/s")
     moving.add_argument("--cancel", action="store_true", help="cancel a move that was interrupted")
     removing = _add_verb(
-        verbs, "remove", "remove a disk from a guest",
+        verbs,
+        "remove",
+        "remove a disk from a guest",
         "Remove a disk from a guest. The disk is kept for seven days, and for ever if kvmha has not made it.",
-    )  # fmt: skip
+    )
     removing.add_argument(
-        "--timeout", "--wait", metavar="SECONDS", type=seconds, default=30,
+        "--timeout",
+        "--wait",
+        metavar="SECONDS",
+        type=seconds,
+        default=30,
         help="how long to wait for the guest to release the disk (default: 30)",
-    )  # fmt: skip
+    )
     for verb in (adding, moving, removing):
         add_override(verb, NO_ROOM)
     for verb in (adding, growing, moving, removing):

@@ -87,19 +87,27 @@ def _add_fault_arguments(parser: argparse.ArgumentParser) -> None:
 def _add_service_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the services that are queried during the drill."""
     parser.add_argument(
-        "--watch", metavar="GUEST=tcp://HOST:PORT", action="append", default=[],
+        "--watch",
+        metavar="GUEST=tcp://HOST:PORT",
+        action="append",
+        default=[],
         help="query this service continuously, as a client (services of the description and floating IPs are "
-             "always queried)",
-    )  # fmt: skip
+        "always queried)",
+    )
     parser.add_argument(
-        "--every", metavar="S", default=DrillRequest.every,
+        "--every",
+        metavar="S",
+        default=DrillRequest.every,
         help="seconds between two queries of a service (default: 0.1)",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--writes", metavar="GUEST=tcp://HOST:PORT", action="append", default=[],
+        "--writes",
+        metavar="GUEST=tcp://HOST:PORT",
+        action="append",
+        default=[],
         help="write records to this service continuously, and check afterwards that no acknowledged one is lost; "
-             "also GUEST=http://HOST:PORT/PATH, with PUT (kvmha(8))",
-    )  # fmt: skip
+        "also GUEST=http://HOST:PORT/PATH, with PUT (kvmha(8))",
+    )
     parser.add_argument(
         "--description",
         metavar="cluster.yaml",

@@ -19,8 +19,10 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("guest", metavar="GUEST")
     parser.add_argument(
-        "--kubevirt", metavar="DIR", required=True,
+        "--kubevirt",
+        metavar="DIR",
+        required=True,
         help="the folder to write to: new, empty, or with an earlier export that was not changed since",
-    )  # fmt: skip
+    )
     add_change_options(parser)
     parser.set_defaults(handler=run_late("export.export_guest"))

@@ -55,10 +55,11 @@ def add(subparsers: Any) -> None:
 def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
     """Add the options of a power cycle."""
     parser.add_argument(
-        "--power-cycle", action="store_true",
+        "--power-cycle",
+        action="store_true",
         help="then run the drill power-cut with all its gates: the node of --node is switched off by its own device, "
         "the cluster fences it and runs its guests elsewhere, and the node returns",
-    )  # fmt: skip
+    )
     parser.add_argument(
         "--level", metavar="N", help="for --power-cycle: the fencing level (default: the first that switches power)"
     )

@@ -39,17 +39,20 @@ def add(subparsers: Any) -> None:
         help="the guest's libvirt XML, or the name of a domain of this node's libvirt",
     )
     new.add_argument(
-        "fields", metavar="field=value", nargs="*",
+        "fields",
+        metavar="field=value",
+        nargs="*",
         help="fields of guests[] in cluster.yaml, such as priority=20, prefers=n1 or apart_from=web2,web3; "
         "name=NAME is what the cluster calls it",
-    )  # fmt: skip
+    )
     add_override(new, NO_ROOM)
     exclusive = new.add_mutually_exclusive_group()
     exclusive.add_argument("--stopped", action="store_true", help="do not start it, as for a template")
     exclusive.add_argument(
-        "--config", metavar="PATH",
+        "--config",
+        metavar="PATH",
         help="the reverse: write a guest's definition to this file on every node, and have it start from there again",
-    )  # fmt: skip
+    )
     new.set_defaults(verb="add")
     shown = verbs.add_parser("list", help="list the guests", description="List the guests of the cluster.")
     shown.add_argument("--load", action="store_true", help="measure for a second how busy each guest is")
@@ -187,9 +190,10 @@ def _add_try(verbs: Any) -> None:
     )
     parser.add_argument("guests", metavar="GUEST", nargs="+", help="in the order of their start")
     parser.add_argument(
-        "--at", metavar="TIME",
+        "--at",
+        metavar="TIME",
         help="the last backups up to this time, such as 2026-12-24 or '2026-12-24 13:30'; by default the newest",
-    )  # fmt: skip
+    )
     parser.add_argument(
         "--for",
         dest="stay",

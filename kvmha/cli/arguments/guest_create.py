@@ -62,9 +62,10 @@ def _add_import(verbs: Any) -> None:
         "those of guests[] in cluster.yaml, such as name.",
     )
     parser.add_argument(
-        "source", metavar="SOURCE",
+        "source",
+        metavar="SOURCE",
         help="ssh://root@HOST/NUMBER on Proxmox, ssh://root@HOST/PATH.vmx on ESXi, an OVA, OVF or VMX, or a folder",
-    )  # fmt: skip
+    )
     parser.add_argument("fields", metavar="field=value", nargs="*")
     parser.add_argument("--as-is", action="store_true", help="do not convert a guest of VMware by virt-v2v")
     parser.add_argument(
@@ -84,8 +85,11 @@ def _add_options(parser: argparse.ArgumentParser, verb: str, *, timeout_min: int
     parser.add_argument("--stopped", action="store_true", help="do not start it, as for a template")
     add_override(parser, NO_ROOM)
     parser.add_argument(
-        "--timeout", type=minutes, default=timeout_min, metavar="MINUTES",
+        "--timeout",
+        type=minutes,
+        default=timeout_min,
+        metavar="MINUTES",
         help=f"give up a first boot that takes longer (default: {timeout_min})",
-    )  # fmt: skip
+    )
     add_change_options(parser)
     parser.set_defaults(verb=verb, handler=run_late("guest_create.run_verb"))

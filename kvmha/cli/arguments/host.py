@@ -22,19 +22,25 @@ def add(subparsers: Any) -> None:
         "Nothing is changed. Exit code 0: no finding of the severity error; 1: at least one; 2: bad input.",
     )
     check.add_argument(
-        "--via", metavar="NODES", default="",
+        "--via",
+        metavar="NODES",
+        default="",
         help="also check these nodes, and compare them with this one: names separated by commas; they are reached by "
         "ssh as root",
-    )  # fmt: skip
+    )
     check.add_argument(
-        "--facts", metavar="FILE", action="append", default=[],
+        "--facts",
+        metavar="FILE",
+        action="append",
+        default=[],
         help="the output of `kvmha cluster facts --host --format 2` on another node; once for each node",
-    )  # fmt: skip
+    )
     check.add_argument(
-        "--measure", action="store_true",
+        "--measure",
+        action="store_true",
         help="also measure how fast the file systems with guests' disks write, with a file of its own: 30 s for each, "
         "on each node",
-    )  # fmt: skip
+    )
     check.add_argument("--rules", action="store_true", help="list all rules, and check nothing")
     check.add_argument("--json", action="store_true", help="as JSON")
     check.set_defaults(handler=run_late("host_check.check_host"))

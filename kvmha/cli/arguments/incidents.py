@@ -29,8 +29,9 @@ def add(subparsers: Any) -> None:
     add_change_options(parser)
     parser.add_argument("--html", action="store_true", help="print the report as a page for a browser")
     parser.add_argument(
-        "--write", action="store_true",
+        "--write",
+        action="store_true",
         help="write and send the reports that are due, if this node is the coordinator (kvmha-incidents.service does)",
-    )  # fmt: skip
+    )
     parser.add_argument("--keep", action="store_true", help=argparse.SUPPRESS)
     parser.set_defaults(handler=run_late("incidents.run"))

@@ -21,9 +21,11 @@ def add(subparsers: Any) -> None:
         "--guest", metavar="GUEST", help="only lines about this guest, or about another resource of that name"
     )
     parser.add_argument(
-        "--since", metavar="TIME", default="1h",
+        "--since",
+        metavar="TIME",
+        default="1h",
         help="from when on: 90s, 30m, 1h or 2d ago, or a date such as 2026-12-24 or '2026-12-24 18:30' (default 1h)",
-    )  # fmt: skip
+    )
     parser.add_argument("--node", metavar="NODE", action="append", default=[], help="only this node; can be repeated")
     parser.add_argument("--json", action="store_true", help="as JSON, one object per line")
     parser.set_defaults(handler=run_late("log.run"))

@@ -28,9 +28,10 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("--report", metavar="FILE", help="with --copy-disks: write a page of HTML with the checksums")
     parser.add_argument(
-        "--measure-disks", action="store_true",
+        "--measure-disks",
+        action="store_true",
         help="with --copy-disks: measure how fast their folders write, before and after: 30 s each, by fio",
-    )  # fmt: skip
+    )
     add_override(
         parser, "migrate even if a guest would not fit after the loss of a host, or this one would be moved back"
     )

@@ -22,10 +22,11 @@ def add(subparsers: Any) -> None:
     how = listing.add_mutually_exclusive_group()
     how.add_argument("--json", action="store_true", help="as JSON")
     how.add_argument(
-        "--due", action="store_true",
+        "--due",
+        action="store_true",
         help="only measure if the last sample is five minutes old, send alerts, and print nothing (kvmha-pools.service "
         "does so)",
-    )  # fmt: skip
+    )
     listing.set_defaults(handler=run_late("pool.print_pools"))
     prune = verbs.add_parser(
         "prune",

@@ -20,14 +20,18 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("--corosync-conf", metavar="FILE", help=f"the configuration (default: {corosync_conf.PATH})")
     parser.add_argument(
-        "--partition", metavar="NODE,NODE", action="append", default=[],
+        "--partition",
+        metavar="NODE,NODE",
+        action="append",
+        default=[],
         help="the nodes of one partition; once for each partition; nodes in none of them are down (default: the nodes "
         "that are online; with --corosync-conf all)",
-    )  # fmt: skip
+    )
     parser.add_argument(
-        "--qdevice-alive", choices=("yes", "no"),
+        "--qdevice-alive",
+        choices=("yes", "no"),
         help="whether the quorum device votes (default: as it does now; with --corosync-conf yes)",
-    )  # fmt: skip
+    )
     parser.add_argument("--cold", action="store_true", help="the nodes have just booted, in these partitions")
     parser.add_argument("--json", action="store_true", help="as JSON")
     parser.set_defaults(handler=run_late("quorum.run"))

@@ -22,9 +22,10 @@ def add(subparsers: Any) -> None:
     )
     cluster_options.add_options(parser)
     parser.add_argument(
-        "--alert", action="store_true",
+        "--alert",
+        action="store_true",
         help="send an alert for each limit that would no longer be kept, once for each change that causes it",
-    )  # fmt: skip
+    )
     parser.add_argument("--here", action="store_true", help="only the measurements of this node")
     parser.add_argument("--measured", action="store_true", help=argparse.SUPPRESS)
     add_change_options(parser)

@@ -48,10 +48,11 @@ def _add_pull(verbs: Any) -> None:
     )
     pull.add_argument("guests", metavar="GUEST", nargs="*", help="only these guests")
     pull.add_argument(
-        "--due", action="store_true",
+        "--due",
+        action="store_true",
         help="all guests if it is this node's turn; on a single machine also its backups and the maintenance of its "
         "repository (kvmha-site-pull.timer does so every 5 minutes)",
-    )  # fmt: skip
+    )
     add_change_options(pull)
     pull.set_defaults(handler=run_late("site_pull.pull_guests"))
     forget = verbs.add_parser(
@@ -63,9 +64,10 @@ def _add_pull(verbs: Any) -> None:
     )
     forget.add_argument("guest", metavar="GUEST", help="the guest's name")
     forget.add_argument(
-        "--lost", action="store_true",
+        "--lost",
+        action="store_true",
         help="the home site is gone for good: keep a guest that was switched; refused while one of its hosts answers",
-    )  # fmt: skip
+    )
     forget.add_argument(
         "--confirm",
         metavar="NAME",
@@ -108,10 +110,11 @@ def _add_switch(verbs: Any) -> None:
         f"same command continues, and kvmha site back reverts. {codes}",
     )
     switch.add_argument(
-        "--lost", action="store_true",
+        "--lost",
+        action="store_true",
         help="the home site is lost: start all guests at once from their site replicas, and lose newer data; "
         "refused while a host of the home site answers",
-    )  # fmt: skip
+    )
     _add_point(switch)
     switch.set_defaults(handler=run_late("site_switch.switch_guests"))
     back = verbs.add_parser(
@@ -122,15 +125,18 @@ def _add_switch(verbs: Any) -> None:
         f"continues. {codes}",
     )
     back.add_argument(
-        "--lost", action="store_true",
+        "--lost",
+        action="store_true",
         help="at the home site, if the standby site is lost: start the guests from its newest backups, and lose "
         "newer data",
-    )  # fmt: skip
+    )
     back.add_argument(
-        "--keep", choices=("home", "standby"), default="",
+        "--keep",
+        choices=("home", "standby"),
+        default="",
         help="the site whose data the guests continue with; the other site keeps its own data in a protected "
         "backup (default: the standby site, unless the home site has taken the guests back with --lost)",
-    )  # fmt: skip
+    )
     back.set_defaults(handler=run_late("site_switch.return_guests"))
     for parser in (switch, back):
         parser.add_argument("guests", metavar="GUEST", nargs="*", help="the guests, in this order")
@@ -152,9 +158,10 @@ def _add_watch(verbs: Any) -> None:
         "sites, or a guest cannot be stopped or backed up.",
     )
     watch.add_argument(
-        "--boot", action="store_true",
+        "--boot",
+        action="store_true",
         help="only ask, so that this node starts none of them (kvmha-site-boot.service does so before Pacemaker)",
-    )  # fmt: skip
+    )
     add_change_options(watch)
     watch.set_defaults(handler=run_late("site_switch.watch_standby"))
     answer = verbs.add_parser(

@@ -25,9 +25,10 @@ def add(subparsers: Any) -> None:
     which = create.add_mutually_exclusive_group(required=True)
     which.add_argument("guest", metavar="GUEST", nargs="?", help="the guest's name")
     which.add_argument(
-        "--due", action="store_true",
+        "--due",
+        action="store_true",
         help="make those that are due on this node, and remove old ones (kvmha-snapshot.timer does so every minute)",
-    )  # fmt: skip
+    )
     create.add_argument("--name", metavar="NAME", help="a name for the snapshot, such as before-upgrade")
     create.add_argument("--note", metavar="TEXT", default="", help="a note of one line, shown by kvmha snapshot list")
     create.set_defaults(handler=run_late("snapshot.create"))

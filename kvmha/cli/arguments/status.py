@@ -26,8 +26,9 @@ def add(subparsers: Any) -> None:
     parser.add_argument("--watch", action="store_true", help="full screen, updated every few seconds; Ctrl-C ends it")
     parser.add_argument("--json", action="store_true", help="as JSON; with --watch one object per line")
     parser.add_argument(
-        "--html", metavar="FILE",
+        "--html",
+        metavar="FILE",
         help="as one page for a browser, with the recovery time of each guest, the last outages and drills; - for "
         "standard output; while the cluster does not answer, the page says that",
-    )  # fmt: skip
+    )
     parser.set_defaults(handler=run_late("status.run"))

@@ -22,8 +22,9 @@ def add(subparsers: Any) -> None:
     cluster_options.add_options(parser)
     parser.add_argument("--apply", action="store_true", help="change the delay if necessary")
     parser.add_argument(
-        "--if-coordinator", action="store_true",
+        "--if-coordinator",
+        action="store_true",
         help="do nothing unless this node coordinates the cluster (for a timer on both nodes)",
-    )  # fmt: skip
+    )
     add_change_options(parser)
     parser.set_defaults(handler=run_late("survivor.run"))

@@ -55,14 +55,18 @@ def _add_run(verbs: Any) -> None:
         "--continue", dest="continues", action="store_true", help="go on with the update that has stopped"
     )
     parser.add_argument(
-        "--one-way", action="store_true",
+        "--one-way",
+        action="store_true",
         help="go on although guests cannot migrate from an updated node to an old one, or an old one cannot join again",
-    )  # fmt: skip
+    )
     add_override_gate(parser, "run although this gate is closed (kvmha update plan names the closed ones)")
     parser.add_argument(
-        "--watch", metavar="GUEST=tcp://HOST:PORT", action="append", default=[],
+        "--watch",
+        metavar="GUEST=tcp://HOST:PORT",
+        action="append",
+        default=[],
         help="query this service continuously, as a client (services of the description and floating IPs are always "
         "queried)",
-    )  # fmt: skip
+    )
     add_change_options(parser)
     parser.set_defaults(handler=run_late("update_run.run_update"))

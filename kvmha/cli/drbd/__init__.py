@@ -8,10 +8,10 @@ printed as a command.
 from __future__ import annotations
 
 import argparse
+from typing import TYPE_CHECKING
 
 from kvmha.cli.arguments import add_change_options, run_late, seconds
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
@@ -63,10 +63,15 @@ def _add_verify(verbs: Any) -> None:
         "completely; 2: bad input.",
     )
     verb.add_argument("resource", nargs="?", metavar="RESOURCE", help="the resource to compare, or --all")
-    verb.add_argument("--all", action="store_true", dest="everything",
-                      help="all that are promoted here, and a share of those promoted nowhere")  # fmt: skip
-    verb.add_argument("--report", metavar="FILE",
-                      help="write a page of HTML, with the SHA-256 of each side if it is not in use")  # fmt: skip
+    verb.add_argument(
+        "--all",
+        action="store_true",
+        dest="everything",
+        help="all that are promoted here, and a share of those promoted nowhere",
+    )
+    verb.add_argument(
+        "--report", metavar="FILE", help="write a page of HTML, with the SHA-256 of each side if it is not in use"
+    )
     verb.add_argument(
         "--measure-disks", action="store_true", help="measure how fast each side reads: 30 s each, by fio"
     )
@@ -87,10 +92,11 @@ def _add_heal(verbs: Any) -> None:
     verb.add_argument("--no-wait", action="store_true", help="do not wait until all replicas are up to date")
     verb.add_argument("--here", action="store_true", help="only this node's part")
     verb.add_argument(
-        "--whole", action="store_true",
+        "--whole",
+        action="store_true",
         help="copy the whole disk, where DRBD would take the discarded replica for the newer one (found out by itself "
-             "if both nodes can be reached)",
-    )  # fmt: skip
+        "if both nodes can be reached)",
+    )
     add_change_options(verb)
     verb.set_defaults(handler=run_late("drbd.heal.run"))
 
@@ -106,8 +112,13 @@ def _add_promote(verbs: Any) -> None:
     verb.add_argument("resource", metavar="RESOURCE")
     verb.add_argument("--accept-loss", action="store_true", help="promote it; asks for the resource's name")
     verb.add_argument("--confirm", metavar="RESOURCE", help="the resource's name, instead of typing it")
-    verb.add_argument("--wait", type=seconds, default=120, metavar="SECONDS",
-                      help="how long to wait for the promotion (default: %(default)s)")  # fmt: skip
+    verb.add_argument(
+        "--wait",
+        type=seconds,
+        default=120,
+        metavar="SECONDS",
+        help="how long to wait for the promotion (default: %(default)s)",
+    )
     add_change_options(verb)
     for step in ("hold", "release"):
         handler = run_late(f"drbd.hold.run_{step}")

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cli.output import start_report
 from kvmha.features.apply.conversion import run_conversion
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

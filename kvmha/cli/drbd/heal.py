@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.replication import heal
 from kvmha.cli.drbd.terminal import ProgressLine, confirm_resource, warn
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.policy import split_brain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import held_disks
 from kvmha.interruption import Interruptible
 from kvmha.resources.drbd.held_role import HeldRole
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

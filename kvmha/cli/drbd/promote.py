@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import promote
 from kvmha.cli.drbd.terminal import confirm_resource
 from kvmha.cli.output import start_report
 from kvmha.policy.split_brain import format_kib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -20,7 +21,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
     """Show what prevents the promotion, and promote with --accept-loss. Returns 1 if it is prevented."""
     report = start_report(args)
     check = promote.check_promotion(host, args.resource)
-    node, is_promoted = check.local.node, check.local.replica.is_promoted
+    node = check.local.node
+    is_promoted = check.local.replica.is_promoted
     if not args.json:
         print(f"{args.resource}: already promoted on {node}" if is_promoted else "\n".join(explain(check)))
     try:
@@ -40,14 +42,18 @@ def run(args: argparse.Namespace, host: Host) -> int:
     finally:
         # Also after a refusal, whose grounds it shows.
         report.finish(
-            resource=args.resource, node=node, promoted=is_promoted, may_be_lost=check.losses,
+            resource=args.resource,
+            node=node,
+            promoted=is_promoted,
+            may_be_lost=check.losses,
             excluded=bool(check.exclusions),
-        )  # fmt: skip
+        )
 
 
 def explain(check: PromotionCheck) -> list[str]:
     """Return lines on what prevents the promotion, and on the data that may be lost."""
-    local, refusal = check.local, check.refusal
+    local = check.local
+    refusal = check.refusal
     lines = [f"{local.resource} on {local.node}:"]
     for loss in check.losses:
         lines.append(f"  - {loss.sentence}")

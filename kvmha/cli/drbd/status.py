@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.actions.replication.replica_status import describe_replica
 from kvmha.cli.drbd.terminal import warn
 from kvmha.policy import replica as replicas
 from kvmha.resources.drbd import local_replica
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -32,7 +32,9 @@ def run(args: argparse.Namespace, host: Host) -> int:
 
 def report_lines(description: dict[str, object]) -> list[str]:
     """Return the lines for people."""
-    side, peers, reasons = description["side"], description["peers"], description["reasons"]
+    side = description["side"]
+    peers = description["peers"]
+    reasons = description["reasons"]
     assert isinstance(side, dict)
     assert isinstance(peers, list)
     assert isinstance(reasons, list)

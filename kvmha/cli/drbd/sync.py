@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import json
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import resync
 from kvmha.cli.drbd.terminal import ProgressLine
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

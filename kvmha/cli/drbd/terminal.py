@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cli.messages import check_confirmation, confirm
 from kvmha.policy.formats import format_duration
 from kvmha.policy.split_brain import format_kib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.replication import storage_report, verify
 from kvmha.cli import output
 from kvmha.cli.drbd.terminal import ProgressLine
@@ -9,7 +11,6 @@ from kvmha.cli.storage_report import print_checks
 from kvmha.errors import UserError
 from kvmha.policy.split_brain import format_kib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 
@@ -29,7 +30,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
         report.step("this node has no resource to compare")
     if args.dry_run:
         return _print_plan(args, [verify.plan_comparison(host, name) for name in names], report)
-    line, results = ProgressLine(is_quiet=args.json), []
+    line = ProgressLine(is_quiet=args.json)
+    results = []
     for name in names:
         results.append(verify.compare(host, name, line.show))
         line.close()

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.features.drill import abort, catalogue, drill_order, orphaned
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.cli.drill import revert_orphaned
@@ -14,7 +15,6 @@ from kvmha.policy.failover_timeline import MIN_OUTAGE_S
 from kvmha.record import plain
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
@@ -85,10 +85,14 @@ def _format_trend(ratio: float | None) -> str:
 
 def _outcome_as_json(outcome: Outcome) -> dict[str, object]:
     return {
-        "id": outcome.id, "drill": outcome.order.drill, "target": outcome.order.guest or outcome.order.node,
-        "result": outcome.result, "said": outcome.message, "recovery_s": outcome.recovery_s,
+        "id": outcome.id,
+        "drill": outcome.order.drill,
+        "target": outcome.order.guest or outcome.order.node,
+        "result": outcome.result,
+        "said": outcome.message,
+        "recovery_s": outcome.recovery_s,
         "phases": drill_statistics.phase_times(outcome),
-    }  # fmt: skip
+    }
 
 
 def report_as_json(outcome: Outcome) -> dict[str, object]:

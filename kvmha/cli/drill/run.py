@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.cli import output
@@ -15,7 +16,6 @@ from kvmha.features.drill import gated_run, preparation
 from kvmha.features.drill.request import DrillRequest
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator
@@ -32,7 +32,8 @@ class TerminalOperator:
 
     def __init__(self, args: argparse.Namespace) -> None:
         self.confirmation: str | None = args.confirm
-        self.is_json, self.is_dry_run = args.json, args.dry_run
+        self.is_json = args.json
+        self.is_dry_run = args.dry_run
 
     def show_plan(self, prepared: Prepared) -> None:
         """Print the plan, unless JSON is asked for."""
@@ -74,7 +75,8 @@ def plan_handler(args: argparse.Namespace, host: Host) -> int:
 def run_handler(args: argparse.Namespace, host: Host) -> int:
     """Run the drill, and print its outcome."""
     changes = output.start_report(args)
-    request, operator = _make_request(args), TerminalOperator(args)
+    request = _make_request(args)
+    operator = TerminalOperator(args)
     if args.dry_run:
         changes.finish(**plan_as_json(gated_run.check_drill(host, request, operator)))
         return 0
@@ -106,7 +108,8 @@ def plan_as_json(prepared: Prepared) -> dict[str, object]:
 
 def plan_lines(prepared: Prepared) -> Iterator[str]:
     """Yield the plan for people."""
-    drill, order = prepared.drill, prepared.order
+    drill = prepared.drill
+    order = prepared.order
     yield f"drill {drill.name} of {order.guest or order.node}"
     which = f" (link {order.link})" if order.link else f" (level {order.level})" if order.level else ""
     yield f"  does: {drill.message}{which}"

@@ -5,6 +5,8 @@ A module has the rules of one subject, and judges ``cluster.facts``. ``hosts`` h
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check import (
     backups,
     drbd_configuration,
@@ -39,7 +41,6 @@ from kvmha.cluster.check import (
 )
 from kvmha.cluster.check.rule import ERROR, NOTE, SEVERITIES, WARNING, Finding, Report, Rule, Unchecked, run_rules
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts import Facts
 

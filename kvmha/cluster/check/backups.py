@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import NODES, WARNING, Problem, Rule, nodes_with
 from kvmha.remedy import advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -28,36 +28,39 @@ def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
     for node, unknown in nodes_with(facts, "secret_files"):
         if unknown:
             yield unknown
-        for file in (node.secret_files or ()) if node else ():
-            others = [count for (path, digest), count in digests.items() if path == file.path and digest != file.digest]
-            if file.path in facts.site_files:
-                lacking = "this node cannot read the other site's backups"
-                differing = "not every node can read the other site's backups"
-            else:
-                lacking = "the guests on this node are not backed up"
-                differing = "not every node can write or read the backups"
-            if node and file.error:
-                yield Problem(
-                    subject=node.node,
-                    message=f"{file.path}: {file.error}, so {lacking}",
-                    by_hand=(f"copy {file.path} from another node, with mode 600   # to {node.node}",),
-                )
-            elif node and _is_readable_by_others(file):
-                yield Problem(
-                    subject=node.node,
-                    message=f"{file.path}: readable by other users than root, who can then read every backup",
-                    chain=f"mode {file.mode:03o}, owner {file.owner}; expected 600 and 0",
-                    by_hand=(
-                        advise_step(("chown", "root:", file.path), node=node.node),
-                        advise_step(("chmod", "600", file.path), node=node.node),
-                    ),
-                )
-            elif node and file.digest and max(others, default=0) >= digests[file.path, file.digest]:
-                yield Problem(
-                    subject=node.node,
-                    message=f"{file.path}: not the same on all nodes, so {differing}",
-                    by_hand=(f"compare {file.path} on all nodes; keep the file that opens the repository",),
-                )
+        if node:
+            for file in node.secret_files or ():
+                others = [
+                    count for (path, digest), count in digests.items() if path == file.path and digest != file.digest
+                ]
+                if file.path in facts.site_files:
+                    lacking = "this node cannot read the other site's backups"
+                    differing = "not every node can read the other site's backups"
+                else:
+                    lacking = "the guests on this node are not backed up"
+                    differing = "not every node can write or read the backups"
+                if node and file.error:
+                    yield Problem(
+                        subject=node.node,
+                        message=f"{file.path}: {file.error}, so {lacking}",
+                        by_hand=(f"copy {file.path} from another node, with mode 600   # to {node.node}",),
+                    )
+                elif node and _is_readable_by_others(file):
+                    yield Problem(
+                        subject=node.node,
+                        message=f"{file.path}: readable by other users than root, who can then read every backup",
+                        chain=f"mode {file.mode:03o}, owner {file.owner}; expected 600 and 0",
+                        by_hand=(
+                            advise_step(("chown", "root:", file.path), node=node.node),
+                            advise_step(("chmod", "600", file.path), node=node.node),
+                        ),
+                    )
+                elif node and file.digest and max(others, default=0) >= digests[file.path, file.digest]:
+                    yield Problem(
+                        subject=node.node,
+                        message=f"{file.path}: not the same on all nodes, so {differing}",
+                        by_hand=(f"compare {file.path} on all nodes; keep the file that opens the repository",),
+                    )
 
 
 def _check_programs(facts: Facts) -> Iterator[RuleResult]:
@@ -79,11 +82,23 @@ def _is_readable_by_others(file: SecretFile) -> bool:
 
 
 RULES = (
-    Rule(id="backup-password", severity=WARNING, area=AREA, needs=(NODES,), find=_check_password_files,
-         looks_at="The files with the password and the variables for restic, also those of `site`, on each node.",
-         why="A guest is backed up by the node on which it runs, and any node may have to restore it."),
-    Rule(id="backup-programs", severity=WARNING, area=AREA, needs=(NODES,), find=_check_programs,
-         reads=("backups_lack",),
-         looks_at="restic, qemu-nbd, pyfuse3 and libnbd, on each node of a cluster with backups.",
-         why="Without one of them the node's first backup fails, which may be after a failover."),
-)  # fmt: skip
+    Rule(
+        id="backup-password",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_password_files,
+        looks_at="The files with the password and the variables for restic, also those of `site`, on each node.",
+        why="A guest is backed up by the node on which it runs, and any node may have to restore it.",
+    ),
+    Rule(
+        id="backup-programs",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_programs,
+        reads=("backups_lack",),
+        looks_at="restic, qemu-nbd, pyfuse3 and libnbd, on each node of a cluster with backups.",
+        why="Without one of them the node's first backup fails, which may be after a failover.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.remedies import SETUP
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.cluster.facts.records import DRBD_AGENTS
@@ -9,7 +11,6 @@ from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy.peer_data import is_same_node
 from kvmha.remedy import advise, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
@@ -19,11 +20,15 @@ if TYPE_CHECKING:
 
 AREA = "drbd"
 
-PING_INTERVAL_S, PING_TIMEOUT_DS, TIMEOUT_DS, CONNECT_S = 10, 5, 60, 10
-"""DRBD's defaults of ping-int, ping-timeout, timeout and connect-int (drbd.conf(5))."""
+# DRBD's defaults of ping-int, ping-timeout, timeout and connect-int (drbd.conf(5)).
+PING_INTERVAL_S = 10
+PING_TIMEOUT_DS = 5
+TIMEOUT_DS = 60
+CONNECT_S = 10
 
-FENCE, UNFENCE = "fence-peer", "unfence-peer"
-"""Handlers of DRBD that a fencing policy needs."""
+# Handlers of DRBD that a fencing policy needs.
+FENCE = "fence-peer"
+UNFENCE = "unfence-peer"
 
 ALSO_UNFENCES = "after-resync-target"
 """The handler that DRBD 8.4 calls on the replica that was behind."""
@@ -352,7 +357,8 @@ def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
                 yield unknown
             if not node or not any(is_same_node(name, node.uname or node.node) for name in with_disk):
                 continue
-            subject, name = f"DRBD {resource.name} on {node.node}", resource.name
+            subject = f"DRBD {resource.name} on {node.node}"
+            name = resource.name
             max_peers = node.drbd_max_peers or {}
             if 1 in (max_peers.get(device) for device in resource.devices):
                 yield Problem(
@@ -378,46 +384,130 @@ def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="drbd-fencing", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_fencing,
-         looks_at="DRBD's fencing policy.",
-         why="Only resource-and-stonith stops writes until the peer is known to be outdated or off."),
-    Rule(id="drbd-handlers", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_handlers,
-         looks_at="The handlers fence-peer and unfence-peer, with a fencing policy.",
-         why="A fencing policy acts through its handlers."),
-    Rule(id="drbd-client-fencing", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_client_fencing,
-         looks_at="The fencing policy towards a host without a disk.",
-         why="The loss of a tie-breaker should cost nothing."),
-    Rule(id="drbd-two-primaries", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_two_primaries,
-         looks_at="allow-two-primaries without promoted-max=2.",
-         why="Two primaries are needed only during a migration."),
-    Rule(id="drbd-after-split", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_after_split,
-         looks_at="after-sb-0pri, after-sb-1pri and after-sb-2pri.",
-         why="An administrator should choose which node's data are discarded."),
-    Rule(id="drbd-split-writes", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_split_writes,
-         looks_at="resource-only and discard-secondary in a promotable clone.",
-         why="Both are customary, and can lose writes."),
-    Rule(id="drbd-ping", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_ping,
-         looks_at="timeout against ping-int and connect-int.",
-         why="drbd.conf(5) requires timeout to be lower than both."),
-    Rule(id="drbd-ping-short", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_ping_short,
-         looks_at="ping-timeout against 0.3 s.",
-         why="A lost ping means a lost peer, which is fenced."),
-    Rule(id="drbd-protocol", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_protocol,
-         looks_at="The protocol.",
-         why="Only protocol C waits until the data are on both disks."),
-    Rule(id="drbd-io-error", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_io_error,
-         looks_at="on-io-error.",
-         why="With detach, the second replica takes over from a failed disk."),
-    Rule(id="drbd-quorum", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_quorum,
-         looks_at="DRBD's quorum, with three hosts and more.",
-         why="With three nodes, quorum stops a replica that is cut off."),
-    Rule(id="drbd-max-peers", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_drbd_max_peers,
-         looks_at="How many peers the metadata of each replica of DRBD 9 have space for.",
-         why="With space for one peer, a replica that was promoted may lack extents in its activity log."),
-    Rule(id="drbd-screen-port", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_screen_port,
-         looks_at="The ports of DRBD resources and pools: none from 5900 to 5999.",
-         why="libvirt gives these ports to VNC and SPICE. Guests whose screens have no port are no risk."),
-    Rule(id="drbd-verify", severity=NOTE, area=AREA, needs=(CIB,), find=_check_drbd_verify,
-         looks_at="verify-alg.",
-         why="Online verification needs a digest algorithm."),
-)  # fmt: skip
+    Rule(
+        id="drbd-fencing",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_fencing,
+        looks_at="DRBD's fencing policy.",
+        why="Only resource-and-stonith stops writes until the peer is known to be outdated or off.",
+    ),
+    Rule(
+        id="drbd-handlers",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_handlers,
+        looks_at="The handlers fence-peer and unfence-peer, with a fencing policy.",
+        why="A fencing policy acts through its handlers.",
+    ),
+    Rule(
+        id="drbd-client-fencing",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_client_fencing,
+        looks_at="The fencing policy towards a host without a disk.",
+        why="The loss of a tie-breaker should cost nothing.",
+    ),
+    Rule(
+        id="drbd-two-primaries",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_two_primaries,
+        looks_at="allow-two-primaries without promoted-max=2.",
+        why="Two primaries are needed only during a migration.",
+    ),
+    Rule(
+        id="drbd-after-split",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_after_split,
+        looks_at="after-sb-0pri, after-sb-1pri and after-sb-2pri.",
+        why="An administrator should choose which node's data are discarded.",
+    ),
+    Rule(
+        id="drbd-split-writes",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_split_writes,
+        looks_at="resource-only and discard-secondary in a promotable clone.",
+        why="Both are customary, and can lose writes.",
+    ),
+    Rule(
+        id="drbd-ping",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_ping,
+        looks_at="timeout against ping-int and connect-int.",
+        why="drbd.conf(5) requires timeout to be lower than both.",
+    ),
+    Rule(
+        id="drbd-ping-short",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_ping_short,
+        looks_at="ping-timeout against 0.3 s.",
+        why="A lost ping means a lost peer, which is fenced.",
+    ),
+    Rule(
+        id="drbd-protocol",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_protocol,
+        looks_at="The protocol.",
+        why="Only protocol C waits until the data are on both disks.",
+    ),
+    Rule(
+        id="drbd-io-error",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_io_error,
+        looks_at="on-io-error.",
+        why="With detach, the second replica takes over from a failed disk.",
+    ),
+    Rule(
+        id="drbd-quorum",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_quorum,
+        looks_at="DRBD's quorum, with three hosts and more.",
+        why="With three nodes, quorum stops a replica that is cut off.",
+    ),
+    Rule(
+        id="drbd-max-peers",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_drbd_max_peers,
+        looks_at="How many peers the metadata of each replica of DRBD 9 have space for.",
+        why="With space for one peer, a replica that was promoted may lack extents in its activity log.",
+    ),
+    Rule(
+        id="drbd-screen-port",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_screen_port,
+        looks_at="The ports of DRBD resources and pools: none from 5900 to 5999.",
+        why="libvirt gives these ports to VNC and SPICE. Guests whose screens have no port are no risk.",
+    ),
+    Rule(
+        id="drbd-verify",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_verify,
+        looks_at="verify-alg.",
+        why="Online verification needs a digest algorithm.",
+    ),
+)

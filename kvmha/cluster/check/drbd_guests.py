@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.cluster.description import primary_role
@@ -10,7 +12,6 @@ from kvmha.remedy import advise, advise_step
 from kvmha.tools.libvirt import hook
 from kvmha.tools.pacemaker.cib import Expression, is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -98,13 +99,31 @@ def _list_lacking(live: Cib, guest: str, disk: str) -> Iterator[str]:
 
 
 RULES = (
-    Rule(id="drbd-untied", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_untied,
-         looks_at="That drbd_resources of a guest and its constraints name the same disks.",
-         why="The agent promotes the disks, and only the constraints keep the guest to current replicas."),
-    Rule(id="drbd-hook", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_drbd_hook,
-         looks_at="kvmha's hook of libvirt on each node, if guests hold DRBD disks.",
-         why="The hook promotes the disks on the target of a migration."),
-    Rule(id="drbd-convert", severity=NOTE, area=AREA, needs=(CIB,), find=_check_drbd_convert,
-         looks_at="DRBDPrimary resources as cluster.yaml made them.",
-         why="A guest that holds its own disks runs on after a failed migration."),
-)  # fmt: skip
+    Rule(
+        id="drbd-untied",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_untied,
+        looks_at="That drbd_resources of a guest and its constraints name the same disks.",
+        why="The agent promotes the disks, and only the constraints keep the guest to current replicas.",
+    ),
+    Rule(
+        id="drbd-hook",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_drbd_hook,
+        looks_at="kvmha's hook of libvirt on each node, if guests hold DRBD disks.",
+        why="The hook promotes the disks on the target of a migration.",
+    ),
+    Rule(
+        id="drbd-convert",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_convert,
+        looks_at="DRBDPrimary resources as cluster.yaml made them.",
+        why="A guest that holds its own disks runs on after a failed migration.",
+    ),
+)

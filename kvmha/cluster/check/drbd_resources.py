@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.drbd_configuration import (
     PING_INTERVAL_S,
     PING_TIMEOUT_DS,
@@ -20,7 +22,6 @@ from kvmha.policy.formats import format_exact_seconds
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -148,19 +149,49 @@ def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="drbd-promoted-max", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_promoted_max,
-         looks_at="promoted-max against the agent and allow-two-primaries.",
-         why="Pacemaker promotes as many instances as promoted-max allows."),
-    Rule(id="drbd-notify", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_notify,
-         looks_at="notify of DRBD's clone.",
-         why="The DRBD agents learn of their peer from notifications."),
-    Rule(id="drbd-no-clone", severity=ERROR, area=AREA, needs=(CIB,), find=_check_drbd_no_clone,
-         looks_at="That DRBD is a clone.",
-         why="Each replica is an instance of the clone."),
-    Rule(id="drbd-promote-time", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_drbd_promote_time,
-         looks_at="The timeout of a promotion against DRBD's detection, token and consensus, and the handler.",
-         why="After the loss of a node, a promotion waits for the detection and for the handler."),
-    Rule(id="drbd-loose", severity=WARNING, area=AREA, needs=(CIB,), find=_check_drbd_loose,
-         looks_at="That a resource is colocated with each DRBD clone.",
-         why="A guest must run where its disk is."),
-)  # fmt: skip
+    Rule(
+        id="drbd-promoted-max",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_promoted_max,
+        looks_at="promoted-max against the agent and allow-two-primaries.",
+        why="Pacemaker promotes as many instances as promoted-max allows.",
+    ),
+    Rule(
+        id="drbd-notify",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_notify,
+        looks_at="notify of DRBD's clone.",
+        why="The DRBD agents learn of their peer from notifications.",
+    ),
+    Rule(
+        id="drbd-no-clone",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_no_clone,
+        looks_at="That DRBD is a clone.",
+        why="Each replica is an instance of the clone.",
+    ),
+    Rule(
+        id="drbd-promote-time",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_drbd_promote_time,
+        looks_at="The timeout of a promotion against DRBD's detection, token and consensus, and the handler.",
+        why="After the loss of a node, a promotion waits for the detection and for the handler.",
+    ),
+    Rule(
+        id="drbd-loose",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_drbd_loose,
+        looks_at="That a resource is colocated with each DRBD clone.",
+        why="A guest must run where its disk is.",
+    ),
+)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes, nodes_with
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -53,11 +54,23 @@ def _check_emulated_guest(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="no-kvm", severity=WARNING, area=AREA, needs=(NODES,), find=_check_no_kvm,
-         looks_at="Whether each node has /dev/kvm.",
-         why="Many hosts are sold with virtualisation switched off, and a new firmware may switch it off again."),
-    Rule(id="emulated-guest", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_emulated_guest,
-         reads=("is_emulated",),
-         looks_at="The type of each guest, in its definition and as it runs.",
-         why="A guest that was made without KVM stays emulated."),
-)  # fmt: skip
+    Rule(
+        id="no-kvm",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_no_kvm,
+        looks_at="Whether each node has /dev/kvm.",
+        why="Many hosts are sold with virtualisation switched off, and a new firmware may switch it off again.",
+    ),
+    Rule(
+        id="emulated-guest",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_emulated_guest,
+        reads=("is_emulated",),
+        looks_at="The type of each guest, in its definition and as it runs.",
+        why="A guest that was made without KVM stays emulated.",
+    ),
+)

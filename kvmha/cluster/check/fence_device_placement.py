@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule
 from kvmha.cluster.facts.fence_levels import Outlet, list_levels, list_outlets
@@ -10,7 +11,6 @@ from kvmha.policy.fencing_levels import MAINS_LOST, SWITCHES, UNKNOWN, kind_of, 
 from kvmha.policy.network_links import normalize_address
 from kvmha.remedy import advise, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -131,16 +131,40 @@ def _has_drbd(facts: Facts) -> bool:
 
 
 RULES = (
-    Rule(id="fencing-same-device", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_same_device,
-         looks_at="The addresses and plugs of the fence devices.",
-         why="Fencing that hits another node reports success, and the failed node goes on running."),
-    Rule(id="fencing-on-node", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_fencing_on_node,
-         looks_at="That no fence device has the address of a node.",
-         why="A fence device must survive the node that it fences."),
-    Rule(id="fencing-network", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_fencing_network,
-         looks_at="The network of the fence devices against that of corosync's only link.",
-         why="A split must not disable fencing as well."),
-    Rule(id="fencing-power", severity=NOTE, area=AREA, needs=(CIB,), find=_check_fencing_power,
-         looks_at="That each node has a fencing level without its own management controller.",
-         why="The controller has no power supply of its own."),
-)  # fmt: skip
+    Rule(
+        id="fencing-same-device",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_same_device,
+        looks_at="The addresses and plugs of the fence devices.",
+        why="Fencing that hits another node reports success, and the failed node goes on running.",
+    ),
+    Rule(
+        id="fencing-on-node",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_fencing_on_node,
+        looks_at="That no fence device has the address of a node.",
+        why="A fence device must survive the node that it fences.",
+    ),
+    Rule(
+        id="fencing-network",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_fencing_network,
+        looks_at="The network of the fence devices against that of corosync's only link.",
+        why="A split must not disable fencing as well.",
+    ),
+    Rule(
+        id="fencing-power",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_power,
+        looks_at="That each node has a fencing level without its own management controller.",
+        why="The controller has no power supply of its own.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
 from kvmha.cluster.facts.fence_levels import get_configured, list_levels, list_outlets
 from kvmha.policy.fencing_levels import ISOLATES, MAINS, WATCHDOG, dependency_of, is_target
@@ -9,7 +11,6 @@ from kvmha.policy.formats import format_count
 from kvmha.policy.power_agents import STRIP_AGENTS
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -155,19 +156,49 @@ def _check_mixed(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="fencing-level-stranger", severity=ERROR, area=AREA, needs=(CIB,), find=_check_stranger,
-         looks_at="The devices that a fencing level names.",
-         why="A level works only if all of its devices do."),
-    Rule(id="fencing-no-effect", severity=ERROR, area=AREA, needs=(CIB,), find=_check_no_effect,
-         looks_at="Levels with fence_heuristics_ping alone.",
-         why="They succeed while the node runs on."),
-    Rule(id="fencing-isolates", severity=WARNING, area=AREA, needs=(CIB,), find=_check_isolates,
-         looks_at="Levels that only cut off disks or ports.",
-         why="The guests run on."),
-    Rule(id="fencing-one-cable", severity=WARNING, area=AREA, needs=(CIB,), find=_check_one_cable,
-         looks_at="The outlets of each level of power strips.",
-         why="A host runs on its other power supply."),
-    Rule(id="fencing-level-mixed", severity=WARNING, area=AREA, needs=(CIB,), find=_check_mixed,
-         looks_at="A controller and a strip in one level.",
-         why="Both must answer then."),
-)  # fmt: skip
+    Rule(
+        id="fencing-level-stranger",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_stranger,
+        looks_at="The devices that a fencing level names.",
+        why="A level works only if all of its devices do.",
+    ),
+    Rule(
+        id="fencing-no-effect",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_no_effect,
+        looks_at="Levels with fence_heuristics_ping alone.",
+        why="They succeed while the node runs on.",
+    ),
+    Rule(
+        id="fencing-isolates",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_isolates,
+        looks_at="Levels that only cut off disks or ports.",
+        why="The guests run on.",
+    ),
+    Rule(
+        id="fencing-one-cable",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_one_cable,
+        looks_at="The outlets of each level of power strips.",
+        why="A host runs on its other power supply.",
+    ),
+    Rule(
+        id="fencing-level-mixed",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_mixed,
+        looks_at="A controller and a strip in one level.",
+        why="Both must answer then.",
+    ),
+)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
@@ -11,7 +12,6 @@ from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.fencing_levels import predict_course
 from kvmha.policy.formats import format_count, format_exact_seconds
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -200,25 +200,67 @@ def _check_priority_delay_idle(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="fencing-race", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_fencing_race,
-         looks_at="The delays of the fence devices of a pair.",
-         why="With equal delays both nodes are powered off in a split."),
-    Rule(id="fencing-head-start", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_fencing_head_start,
-         looks_at="How far apart the delays of a pair are.",
-         why="The first fencing must succeed before the second starts."),
-    Rule(id="fencing-chance", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_fencing_chance,
-         looks_at="pcmk_delay_max on a pair without a fixed delay.",
-         why="Random delays are sometimes nearly equal."),
-    Rule(id="priority-delay-short", severity=WARNING, area=AREA, needs=(CIB,), find=_check_priority_delay_short,
-         looks_at="priority-fencing-delay against the delays of the devices.",
-         why="Pacemaker's documentation asks for twice the longest delay of a device."),
-    Rule(id="fencing-delay-sum", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_delays_add_up,
-         looks_at="Delays on several devices of one node of a pair.",
-         why="They add up, and use up priority-fencing-delay."),
-    Rule(id="priority-delay-tie", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_priority_delay_tie,
-         looks_at="priority-fencing-delay of a pair without a fixed delay of a device.",
-         why="priority-fencing-delay has no effect while both nodes have the same total priority."),
-    Rule(id="priority-delay-idle", severity=ERROR, area=AREA, needs=(CIB,), find=_check_priority_delay_idle,
-         looks_at="priority-fencing-delay without a guest that has a priority.",
-         why="Pacemaker compares the priorities of the guests, which are 0 by default."),
-)  # fmt: skip
+    Rule(
+        id="fencing-race",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_fencing_race,
+        looks_at="The delays of the fence devices of a pair.",
+        why="With equal delays both nodes are powered off in a split.",
+    ),
+    Rule(
+        id="fencing-head-start",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_fencing_head_start,
+        looks_at="How far apart the delays of a pair are.",
+        why="The first fencing must succeed before the second starts.",
+    ),
+    Rule(
+        id="fencing-chance",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_fencing_chance,
+        looks_at="pcmk_delay_max on a pair without a fixed delay.",
+        why="Random delays are sometimes nearly equal.",
+    ),
+    Rule(
+        id="priority-delay-short",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_priority_delay_short,
+        looks_at="priority-fencing-delay against the delays of the devices.",
+        why="Pacemaker's documentation asks for twice the longest delay of a device.",
+    ),
+    Rule(
+        id="fencing-delay-sum",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_delays_add_up,
+        looks_at="Delays on several devices of one node of a pair.",
+        why="They add up, and use up priority-fencing-delay.",
+    ),
+    Rule(
+        id="priority-delay-tie",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_priority_delay_tie,
+        looks_at="priority-fencing-delay of a pair without a fixed delay of a device.",
+        why="priority-fencing-delay has no effect while both nodes have the same total priority.",
+    ),
+    Rule(
+        id="priority-delay-idle",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_priority_delay_idle,
+        looks_at="priority-fencing-delay without a guest that has a priority.",
+        why="Pacemaker compares the priorities of the guests, which are 0 by default.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.remedies import APPLY, set_operation, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
 from kvmha.cluster.facts.fence_levels import list_levels
@@ -13,7 +15,6 @@ from kvmha.policy.power_agents import BMC_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import is_fencing_concurrent, version_of
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -182,7 +183,8 @@ def _check_fencing_self(facts: Facts) -> Iterator[RuleResult]:
 def _check_fencing_serial(facts: Facts) -> Iterator[RuleResult]:
     usual = is_fencing_concurrent(facts.cib.properties) if facts.cib is not None else None
     if len(facts.node_names) > 2 and not facts.is_on("concurrent-fencing", default=usual is not False):
-        value, version = facts.property_("concurrent-fencing"), facts.property_("dc-version").partition("-")[0]
+        value = facts.property_("concurrent-fencing")
+        version = facts.property_("dc-version").partition("-")[0]
         yield Problem(
             subject="concurrent-fencing",
             message="nodes are fenced one after another: if two nodes fail together, the second fencing waits until "
@@ -195,16 +197,17 @@ def _check_fencing_serial(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_fencing_outlet(facts: Facts) -> Iterator[RuleResult]:
     version = version_of(facts.cib.properties) if facts.cib is not None else ()
-    for device in facts.fence_devices if version >= NAMES_PLUG else ():
-        outlet = device.params.get("port", "")
-        if outlet and device.agent not in BMC_AGENTS and not {"plug", "pcmk_host_argument"} & device.params.keys():
-            yield Problem(
-                subject=device.id,
-                message="Pacemaker passes plug=NODE beside this port, and the agent may switch another outlet",
-                chain=f"port={outlet}, pcmk_host_argument not set, Pacemaker {'.'.join(map(str, version))}",
-                yaml="the templates set this option; " + APPLY,
-                commands=(f"pcs stonith update {device.id} pcmk_host_argument=none",),
-            )
+    if version >= NAMES_PLUG:
+        for device in facts.fence_devices:
+            outlet = device.params.get("port", "")
+            if outlet and device.agent not in BMC_AGENTS and not {"plug", "pcmk_host_argument"} & device.params.keys():
+                yield Problem(
+                    subject=device.id,
+                    message="Pacemaker passes plug=NODE beside this port, and the agent may switch another outlet",
+                    chain=f"port={outlet}, pcmk_host_argument not set, Pacemaker {'.'.join(map(str, version))}",
+                    yaml="the templates set this option; " + APPLY,
+                    commands=(f"pcs stonith update {device.id} pcmk_host_argument=none",),
+                )
 
 
 def _check_fencing_stays_off(facts: Facts) -> Iterator[RuleResult]:
@@ -239,40 +242,112 @@ def _check_fencing_stays_off(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="fencing-off", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_off,
-         looks_at="stonith-enabled.",
-         why="Without fencing the cluster cannot know that an unresponsive node is off."),
-    Rule(id="fencing-none", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_none,
-         looks_at="That each node has a fence device or a watchdog.",
-         why="The guests of a node that cannot be fenced are not recovered."),
-    Rule(id="fencing-disabled", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_disabled,
-         looks_at="target-role of the fence devices.",
-         why="Pacemaker does not use a disabled device."),
-    Rule(id="fencing-stranger", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_stranger,
-         looks_at="The nodes that a fence device is for.",
-         why="A misspelt name leaves a node that cannot be fenced."),
-    Rule(id="startup-fencing", severity=ERROR, area=AREA, needs=(CIB,), find=_check_startup_fencing,
-         looks_at="startup-fencing.",
-         why="A node that has not joined yet may run guests."),
-    Rule(id="fencing-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_timeout,
-         looks_at="stonith-timeout, or the device's own timeout, against the time that the fence agent may take.",
-         why="Fencing that times out counts as failed and starts over."),
-    Rule(id="fencing-cycle", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_cycle,
-         looks_at="method=cycle.",
-         why="fence_ipmilan(8): a cycle reports success without checking the power."),
-    Rule(id="fencing-unwatched", severity=WARNING, area=AREA, needs=(CIB,), find=_check_fencing_unwatched,
-         looks_at="The monitor of each fence device.",
-         why="A monitor finds a changed password before a failover does."),
-    Rule(id="fencing-self", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_self,
-         looks_at="Where a fence device may run.",
-         why="A dead node cannot fence itself."),
-    Rule(id="fencing-serial", severity=WARNING, area=AREA, needs=(CIB,), find=_check_fencing_serial,
-         looks_at="concurrent-fencing.",
-         why="A fencing that hangs must not delay the next one."),
-    Rule(id="fencing-outlet", severity=ERROR, area=AREA, needs=(CIB,), find=_check_fencing_outlet,
-         looks_at="Devices with port but without pcmk_host_argument, with Pacemaker 3.0.1 or later.",
-         why="For fence agents, port and plug are one option."),
-    Rule(id="fencing-stays-off", severity=NOTE, area=AREA, needs=(CIB,), find=_check_fencing_stays_off,
-         looks_at="stonith-action=off, and pcmk_reboot_action=off without the alert that switches the node on again.",
-         why="The node does not come back by itself."),
-)  # fmt: skip
+    Rule(
+        id="fencing-off",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_off,
+        looks_at="stonith-enabled.",
+        why="Without fencing the cluster cannot know that an unresponsive node is off.",
+    ),
+    Rule(
+        id="fencing-none",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_none,
+        looks_at="That each node has a fence device or a watchdog.",
+        why="The guests of a node that cannot be fenced are not recovered.",
+    ),
+    Rule(
+        id="fencing-disabled",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_disabled,
+        looks_at="target-role of the fence devices.",
+        why="Pacemaker does not use a disabled device.",
+    ),
+    Rule(
+        id="fencing-stranger",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_stranger,
+        looks_at="The nodes that a fence device is for.",
+        why="A misspelt name leaves a node that cannot be fenced.",
+    ),
+    Rule(
+        id="startup-fencing",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_startup_fencing,
+        looks_at="startup-fencing.",
+        why="A node that has not joined yet may run guests.",
+    ),
+    Rule(
+        id="fencing-timeout",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_timeout,
+        looks_at="stonith-timeout, or the device's own timeout, against the time that the fence agent may take.",
+        why="Fencing that times out counts as failed and starts over.",
+    ),
+    Rule(
+        id="fencing-cycle",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_cycle,
+        looks_at="method=cycle.",
+        why="fence_ipmilan(8): a cycle reports success without checking the power.",
+    ),
+    Rule(
+        id="fencing-unwatched",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_unwatched,
+        looks_at="The monitor of each fence device.",
+        why="A monitor finds a changed password before a failover does.",
+    ),
+    Rule(
+        id="fencing-self",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_self,
+        looks_at="Where a fence device may run.",
+        why="A dead node cannot fence itself.",
+    ),
+    Rule(
+        id="fencing-serial",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_serial,
+        looks_at="concurrent-fencing.",
+        why="A fencing that hangs must not delay the next one.",
+    ),
+    Rule(
+        id="fencing-outlet",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_outlet,
+        looks_at="Devices with port but without pcmk_host_argument, with Pacemaker 3.0.1 or later.",
+        why="For fence agents, port and plug are one option.",
+    ),
+    Rule(
+        id="fencing-stays-off",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_fencing_stays_off,
+        looks_at="stonith-action=off, and pcmk_reboot_action=off without the alert that switches the node on again.",
+        why="The node does not come back by itself.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.remedies import APPLY
 from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
@@ -10,7 +12,6 @@ from kvmha.policy.network_links import normalize_address
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import parse_interval_ms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -87,16 +88,40 @@ def _check_address_unwatched(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="same-address", severity=ERROR, area=AREA, needs=(CIB,), find=_check_same_address,
-         looks_at="The addresses of all floating IPs.",
-         why="An address can be on one node only."),
-    Rule(id="address-of-node", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_address_of_node,
-         looks_at="The addresses of the floating IPs against those of the nodes.",
-         why="A node needs its own address."),
-    Rule(id="address-order", severity=WARNING, area=AREA, needs=(CIB,), find=_check_address_order,
-         looks_at="That a floating IP starts after the guest that it follows.",
-         why="A colocation alone sets no order."),
-    Rule(id="address-unwatched", severity=WARNING, area=AREA, needs=(CIB,), find=_check_address_unwatched,
-         looks_at="The monitor of each floating IP.",
-         why="Only a monitored resource is recovered."),
-)  # fmt: skip
+    Rule(
+        id="same-address",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_same_address,
+        looks_at="The addresses of all floating IPs.",
+        why="An address can be on one node only.",
+    ),
+    Rule(
+        id="address-of-node",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_address_of_node,
+        looks_at="The addresses of the floating IPs against those of the nodes.",
+        why="A node needs its own address.",
+    ),
+    Rule(
+        id="address-order",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_address_order,
+        looks_at="That a floating IP starts after the guest that it follows.",
+        why="A colocation alone sets no order.",
+    ),
+    Rule(
+        id="address-unwatched",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_address_unwatched,
+        looks_at="The monitor of each floating IP.",
+        why="Only a monitored resource is recovered.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
 from kvmha.cluster.facts.guest_stacks import GuestStacks
@@ -9,7 +11,6 @@ from kvmha.cluster.facts.ties import INVERSE, PROMOTE, START, invert
 from kvmha.record import Record
 from kvmha.remedy import advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 

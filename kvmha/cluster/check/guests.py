@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import set_meta
 from kvmha.cluster.check.rule import (
@@ -26,7 +27,6 @@ from kvmha.policy.disk_places import OTHER_DISK
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -95,15 +95,16 @@ def _check_guest_unmanaged(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_guest_requires(facts: Facts) -> Iterator[RuleResult]:
-    for guest in facts.guests if facts.is_on("stonith-enabled", default=True) else ():
-        value = guest.resource.meta.get("requires", "")
-        if value.lower() in ("nothing", "quorum"):
-            yield Problem(
-                subject=guest.id,
-                message="starts on another node before its lost node is fenced, and may then run twice",
-                chain=f"requires={value}; expected none",
-                commands=set_meta(facts, guest.resource, {"requires": ""}),
-            )
+    if facts.is_on("stonith-enabled", default=True):
+        for guest in facts.guests:
+            value = guest.resource.meta.get("requires", "")
+            if value.lower() in ("nothing", "quorum"):
+                yield Problem(
+                    subject=guest.id,
+                    message="starts on another node before its lost node is fenced, and may then run twice",
+                    chain=f"requires={value}; expected none",
+                    commands=set_meta(facts, guest.resource, {"requires": ""}),
+                )
 
 
 def _check_same_guest(facts: Facts) -> Iterator[RuleResult]:
@@ -125,15 +126,17 @@ def _check_same_uuid(facts: Facts) -> Iterator[RuleResult]:
         if unknown:
             yield unknown
         paths: dict[str, str] = {}
-        for definition in (node.definitions or ()) if node else ():
-            if definition.uuid and paths.setdefault(definition.uuid, definition.path) != definition.path:
-                yield Problem(
-                    subject=node.node if node else "",
-                    message=f"{definition.path} has the same UUID as {paths[definition.uuid]}: only one of the guests "
-                    "can run on a node",
-                    chain=f"uuid {definition.uuid}",
-                    by_hand=(f"give {definition.path} a <uuid> of its own on every node: uuidgen",),
-                )
+        if node:
+            for definition in node.definitions or ():
+                if definition.uuid and paths.setdefault(definition.uuid, definition.path) != definition.path:
+                    yield Problem(
+                        subject=node.node if node else "",
+                        message=f"{definition.path} has the same UUID as {paths[definition.uuid]}: only "
+                        "one of the guests "
+                        "can run on a node",
+                        chain=f"uuid {definition.uuid}",
+                        by_hand=(f"give {definition.path} a <uuid> of its own on every node: uuidgen",),
+                    )
 
 
 def _check_conflicts(facts: Facts, *codes: str) -> Iterator[RuleResult]:
@@ -274,18 +277,20 @@ def _check_guest_remark(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_leftover_move(facts: Facts) -> Iterator[RuleResult]:
-    for location in facts.cib.locations if facts.cib is not None else ():
-        if location.id.startswith(LEFTOVERS):
-            command = f"pcs resource clear {location.resource}"
-            stays = _stays_on_its_node(facts, location.resource)
-            yield Problem(
-                subject=location.resource,
-                message="a manual move left a constraint behind, which pins the resource to a node, or bans it from "
-                "one, for ever",
-                chain=f"{location.id}: score {location.score or '-'} on {location.node or 'a node'}",
-                commands=(command,) if stays else (),
-                by_hand=() if stays else (advise_step(command, "it may move at once"),),
-            )
+    if facts.cib is not None:
+        for location in facts.cib.locations:
+            if location.id.startswith(LEFTOVERS):
+                command = f"pcs resource clear {location.resource}"
+                stays = _stays_on_its_node(facts, location.resource)
+                yield Problem(
+                    subject=location.resource,
+                    message="a manual move left a constraint behind, which pins the resource to a node, "
+                    "or bans it from "
+                    "one, for ever",
+                    chain=f"{location.id}: score {location.score or '-'} on {location.node or 'a node'}",
+                    commands=(command,) if stays else (),
+                    by_hand=() if stays else (advise_step(command, "it may move at once"),),
+                )
 
 
 def _stays_on_its_node(facts: Facts, name: str) -> bool:
@@ -293,8 +298,11 @@ def _stays_on_its_node(facts: Facts, name: str) -> bool:
     resource = facts.cib.resource(name) if facts.cib is not None else None
     if facts.cib is None or resource is None:
         return False
-    likes = [parse_score(location.score) or 0 for location in facts.cib.locations
-             if location.resource == name and not location.id.startswith(LEFTOVERS)]  # fmt: skip
+    likes = [
+        parse_score(location.score) or 0
+        for location in facts.cib.locations
+        if location.resource == name and not location.id.startswith(LEFTOVERS)
+    ]
     own = parse_score(facts.cib.effective(resource).meta.get("resource-stickiness", "0")) or 0
     return own > max(likes, default=0)
 
@@ -338,69 +346,183 @@ def _check_no_spare(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="guest-size", severity=NOTE, area=AREA, needs=(CIB,), find=find_unknown_sizes,
-         looks_at="That the memory of each guest is known; reports only unknown sizes.",
-         why="Timeouts are computed from the memory size."),
-    Rule(id="guest-memory", severity=WARNING, area=AREA, needs=(CIB,), find=_check_guest_memory,
-         looks_at="The memory of each guest in cluster.yaml and in its definition, where that can be read.",
-         why="Timeouts and placement are computed from cluster.yaml, but the guest gets the size in its definition."),
-    Rule(id="guest-immovable", severity=NOTE, area=AREA, needs=(CIB,), find=_check_guest_immovable,
-         looks_at="allow-migrate.",
-         why="Pacemaker migrates only resources with allow-migrate=true."),
-    Rule(id="guest-unmanaged", severity=WARNING, area=AREA, needs=(CIB,), find=_check_guest_unmanaged,
-         looks_at="is-managed and maintenance of each guest.",
-         why="These settings are easily forgotten after maintenance."),
-    Rule(id="guest-requires", severity=ERROR, area=AREA, needs=(CIB,), find=_check_guest_requires,
-         looks_at="requires of each guest.",
-         why="With nothing or quorum, Pacemaker does not wait for fencing."),
-    Rule(id="same-guest", severity=ERROR, area=AREA, needs=(CIB,), find=_check_same_guest,
-         looks_at="config and domain of all guests.",
-         why="Two resources for one guest work against each other."),
-    Rule(id="same-uuid", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_same_uuid,
-         looks_at="The UUIDs in the definitions.",
-         why="libvirt and the agents identify a guest by its UUID."),
-    Rule(id="same-disk", severity=ERROR, area=AREA, needs=(CIB, NODES), reads=("claims",),
-         find=lambda facts: _check_conflicts(facts, guest_claims.SAME_DISK, guest_claims.BELOW_DISK),
-         looks_at="The disks of all guests, under each of their names, and the images and devices below them.",
-         why="Two guests that write to one disk destroy the data; so does a guest that writes to the backing image or "
-         "device of another disk."),
-    Rule(id="read-disk", severity=WARNING, area=AREA, needs=(CIB, NODES), reads=("claims",),
-         find=lambda facts: _check_conflicts(facts, guest_claims.READ_DISK),
-         looks_at="Disks that one guest reads while another one writes to them.",
-         why="QEMU's locks keep the second guest from starting."),
-    Rule(id="same-mac", severity=ERROR, area=AREA, needs=(CIB, NODES), reads=("claims",),
-         find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ADDRESS),
-         looks_at="The MAC addresses in the definitions.",
-         why="Two network interfaces with one MAC address in a network take each other's packets."),
-    Rule(id="same-port-or-device", severity=ERROR, area=AREA, needs=(CIB, NODES), reads=("claims",),
-         find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ON_NODE),
-         looks_at="Fixed ports, sockets, names of links, and devices of the host, of guests that may run on one node.",
-         why="After a failover the second guest does not start."),
-    Rule(id="definition", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_definition,
-         looks_at="The definition of each guest on each node: present, readable, and the same.",
-         why="A node without the definition cannot take the guest over."),
-    Rule(id="start-files", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_start_files,
-         reads=("is_judged",),
-         looks_at="On each node: the files, bridges, pools, secrets and networks that each guest's definition names, "
-         "and that libvirt accepts the definition.",
-         why="A guest keeps running without these parts, but its next start fails."),
-    Rule(id="endless-locks", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_endless_locks,
-         reads=("has_endless_locks",),
-         looks_at="Disks on NFS 3.",
-         why="Its locks outlast a fencing."),
-    Rule(id="autostart", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_autostart,
-         looks_at="libvirt's autostart of the cluster's guests.",
-         why="A booting node would start a second copy before the cluster has checked."),
-    Rule(id="guest-remark", severity=WARNING, area=AREA, needs=(CIB,), find=_check_guest_remark,
-         looks_at="What the monitors of running guests report (190), such as disks that are not in the definition.",
-         why="A failover starts the guest from its definition."),
-    Rule(id="leftover-move", severity=WARNING, area=AREA, needs=(CIB,), find=_check_leftover_move,
-         looks_at="Constraints that crm_resource --move and --ban leave behind.",
-         why="At the next failover a node may be banned."),
-    Rule(id="guest-too-large", severity=ERROR, area=AREA, needs=(CIB,), find=_check_guest_too_large,
-         looks_at="The memory of each guest against the largest node, where both are known.",
-         why="A guest that is larger than every node cannot run."),
-    Rule(id="no-spare", severity=WARNING, area=AREA, needs=(CIB,), find=_check_no_spare,
-         looks_at="For the loss of each node: that every guest fits on the other nodes.",
-         why="Even if the sum fits, each guest needs a node with enough free memory."),
-)  # fmt: skip
+    Rule(
+        id="guest-size",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=find_unknown_sizes,
+        looks_at="That the memory of each guest is known; reports only unknown sizes.",
+        why="Timeouts are computed from the memory size.",
+    ),
+    Rule(
+        id="guest-memory",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_guest_memory,
+        looks_at="The memory of each guest in cluster.yaml and in its definition, where that can be read.",
+        why="Timeouts and placement are computed from cluster.yaml, but the guest gets the size in its definition.",
+    ),
+    Rule(
+        id="guest-immovable",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_guest_immovable,
+        looks_at="allow-migrate.",
+        why="Pacemaker migrates only resources with allow-migrate=true.",
+    ),
+    Rule(
+        id="guest-unmanaged",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_guest_unmanaged,
+        looks_at="is-managed and maintenance of each guest.",
+        why="These settings are easily forgotten after maintenance.",
+    ),
+    Rule(
+        id="guest-requires",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_guest_requires,
+        looks_at="requires of each guest.",
+        why="With nothing or quorum, Pacemaker does not wait for fencing.",
+    ),
+    Rule(
+        id="same-guest",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_same_guest,
+        looks_at="config and domain of all guests.",
+        why="Two resources for one guest work against each other.",
+    ),
+    Rule(
+        id="same-uuid",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_same_uuid,
+        looks_at="The UUIDs in the definitions.",
+        why="libvirt and the agents identify a guest by its UUID.",
+    ),
+    Rule(
+        id="same-disk",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        reads=("claims",),
+        find=lambda facts: _check_conflicts(facts, guest_claims.SAME_DISK, guest_claims.BELOW_DISK),
+        looks_at="The disks of all guests, under each of their names, and the images and devices below them.",
+        why="Two guests that write to one disk destroy the data; so does a guest that writes to the backing image or "
+        "device of another disk.",
+    ),
+    Rule(
+        id="read-disk",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        reads=("claims",),
+        find=lambda facts: _check_conflicts(facts, guest_claims.READ_DISK),
+        looks_at="Disks that one guest reads while another one writes to them.",
+        why="QEMU's locks keep the second guest from starting.",
+    ),
+    Rule(
+        id="same-mac",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        reads=("claims",),
+        find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ADDRESS),
+        looks_at="The MAC addresses in the definitions.",
+        why="Two network interfaces with one MAC address in a network take each other's packets.",
+    ),
+    Rule(
+        id="same-port-or-device",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        reads=("claims",),
+        find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ON_NODE),
+        looks_at="Fixed ports, sockets, names of links, and devices of the host, of guests that may run on one node.",
+        why="After a failover the second guest does not start.",
+    ),
+    Rule(
+        id="definition",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_definition,
+        looks_at="The definition of each guest on each node: present, readable, and the same.",
+        why="A node without the definition cannot take the guest over.",
+    ),
+    Rule(
+        id="start-files",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_start_files,
+        reads=("is_judged",),
+        looks_at="On each node: the files, bridges, pools, secrets and networks that each guest's definition names, "
+        "and that libvirt accepts the definition.",
+        why="A guest keeps running without these parts, but its next start fails.",
+    ),
+    Rule(
+        id="endless-locks",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_endless_locks,
+        reads=("has_endless_locks",),
+        looks_at="Disks on NFS 3.",
+        why="Its locks outlast a fencing.",
+    ),
+    Rule(
+        id="autostart",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_autostart,
+        looks_at="libvirt's autostart of the cluster's guests.",
+        why="A booting node would start a second copy before the cluster has checked.",
+    ),
+    Rule(
+        id="guest-remark",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_guest_remark,
+        looks_at="What the monitors of running guests report (190), such as disks that are not in the definition.",
+        why="A failover starts the guest from its definition.",
+    ),
+    Rule(
+        id="leftover-move",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_leftover_move,
+        looks_at="Constraints that crm_resource --move and --ban leave behind.",
+        why="At the next failover a node may be banned.",
+    ),
+    Rule(
+        id="guest-too-large",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_guest_too_large,
+        looks_at="The memory of each guest against the largest node, where both are known.",
+        why="A guest that is larger than every node cannot run.",
+    ),
+    Rule(
+        id="no-spare",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_no_spare,
+        looks_at="For the loss of each node: that every guest fits on the other nodes.",
+        why="Even if the sum fits, each guest needs a node with enough free memory.",
+    ),
+)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import ONLY_NEW
 from kvmha.cluster.check.rule import (
@@ -19,7 +20,6 @@ from kvmha.cluster.check.rule import (
 )
 from kvmha.remedy import advise, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -168,17 +168,19 @@ def _check_mtu_large(facts: Facts) -> Iterator[RuleResult]:
         if unknown:
             yield unknown
         wanted = {address for number in ring.links for name, address in ring.addresses(number)}
-        for address in (node.addresses or ()) if node else ():
-            if address.address in wanted and ring.mtu > address.mtu - KNET_OVERHEAD:
-                yield Problem(
-                    subject=node.node if node else "",
-                    message=f"corosync's packets are too large for {address.interface}",
-                    chain=f"knet_mtu {ring.mtu} > mtu {address.mtu} - {KNET_OVERHEAD} = {address.mtu - KNET_OVERHEAD}",
-                    yaml="network: leave mtu out, so that knet detects the MTU",
-                    by_hand=(
-                        "take knet_mtu and netmtu out of corosync.conf on every node   # with the cluster stopped",
-                    ),
-                )
+        if node:
+            for address in node.addresses or ():
+                if address.address in wanted and ring.mtu > address.mtu - KNET_OVERHEAD:
+                    yield Problem(
+                        subject=node.node if node else "",
+                        message=f"corosync's packets are too large for {address.interface}",
+                        chain=f"knet_mtu {ring.mtu} > mtu {address.mtu} - {KNET_OVERHEAD} = "
+                        f"{address.mtu - KNET_OVERHEAD}",
+                        yaml="network: leave mtu out, so that knet detects the MTU",
+                        by_hand=(
+                            "take knet_mtu and netmtu out of corosync.conf on every node   # with the cluster stopped",
+                        ),
+                    )
 
 
 def _check_link_mode(facts: Facts) -> Iterator[RuleResult]:
@@ -235,38 +237,103 @@ def _check_address_is_name(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="link-failover", severity=ERROR, area=AREA, needs=(RING,), find=_check_link_failover,
-         looks_at="knet's ping interval and timeout against the token, with more than one link.",
-         why="A second link is useless if it takes over only after the node is lost."),
-    Rule(id="link-ping", severity=ERROR, area=AREA, needs=(RING,), find=_check_link_ping,
-         looks_at="knet's ping timeout against its ping interval.",
-         why="A link without a ping within its timeout counts as down."),
-    Rule(id="one-link", severity=WARNING, area=AREA, needs=(RING,), find=_check_one_link,
-         looks_at="The number of links.",
-         why="With one link, a cable decides whether a node is alive."),
-    Rule(id="links-one-network", severity=WARNING, area=AREA, needs=(RING,), find=_check_links_one_network,
-         looks_at="The networks of the links (/24 for IPv4, /64 for IPv6).",
-         why="Links in one network fail together, and the kernel may send both over one interface."),
-    Rule(id="links-one-interface", severity=ERROR, area=AREA, needs=(RING, NODES), find=_check_links_one_interface,
-         looks_at="The interfaces that carry the links on each node.",
-         why="Two links over one interface are one link."),
-    Rule(id="mtu-differs", severity=ERROR, area=AREA, needs=(RING, NODES), find=_check_mtu_differs,
-         looks_at="The MTU of the interfaces along each link.",
-         why="Small packets pass and large ones do not, so the cluster breaks under load."),
-    Rule(id="mtu-large", severity=ERROR, area=AREA, needs=(RING, NODES), find=_check_mtu_large,
-         looks_at="knet_mtu or netmtu against the MTU of the interfaces.",
-         why="Packets that do not fit are lost."),
-    Rule(id="link-mode", severity=WARNING, area=AREA, needs=(RING,), find=_check_link_mode,
-         looks_at="link_mode.",
-         why="With rr a bad link slows the good ones down."),
-    Rule(id="encryption-off", severity=WARNING, area=AREA, needs=(RING,), find=_check_encryption_off,
-         looks_at="crypto_cipher and crypto_hash.",
-         why="Without a key anyone on the network can act as a node, and the CIB holds the fence devices' "
-         "passwords."),
-    Rule(id="transport-old", severity=WARNING, area=AREA, needs=(RING,), find=_check_transport_old,
-         looks_at="corosync's transport.",
-         why="udp and udpu have neither several links nor encryption."),
-    Rule(id="address-is-name", severity=NOTE, area=AREA, needs=(RING,), find=_check_address_is_name,
-         looks_at="Host names in place of addresses in corosync.conf.",
-         why="A cluster should start without a name server."),
-)  # fmt: skip
+    Rule(
+        id="link-failover",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_link_failover,
+        looks_at="knet's ping interval and timeout against the token, with more than one link.",
+        why="A second link is useless if it takes over only after the node is lost.",
+    ),
+    Rule(
+        id="link-ping",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_link_ping,
+        looks_at="knet's ping timeout against its ping interval.",
+        why="A link without a ping within its timeout counts as down.",
+    ),
+    Rule(
+        id="one-link",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_one_link,
+        looks_at="The number of links.",
+        why="With one link, a cable decides whether a node is alive.",
+    ),
+    Rule(
+        id="links-one-network",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_links_one_network,
+        looks_at="The networks of the links (/24 for IPv4, /64 for IPv6).",
+        why="Links in one network fail together, and the kernel may send both over one interface.",
+    ),
+    Rule(
+        id="links-one-interface",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, NODES),
+        find=_check_links_one_interface,
+        looks_at="The interfaces that carry the links on each node.",
+        why="Two links over one interface are one link.",
+    ),
+    Rule(
+        id="mtu-differs",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, NODES),
+        find=_check_mtu_differs,
+        looks_at="The MTU of the interfaces along each link.",
+        why="Small packets pass and large ones do not, so the cluster breaks under load.",
+    ),
+    Rule(
+        id="mtu-large",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, NODES),
+        find=_check_mtu_large,
+        looks_at="knet_mtu or netmtu against the MTU of the interfaces.",
+        why="Packets that do not fit are lost.",
+    ),
+    Rule(
+        id="link-mode",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_link_mode,
+        looks_at="link_mode.",
+        why="With rr a bad link slows the good ones down.",
+    ),
+    Rule(
+        id="encryption-off",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_encryption_off,
+        looks_at="crypto_cipher and crypto_hash.",
+        why="Without a key anyone on the network can act as a node, and the CIB holds the fence devices' passwords.",
+    ),
+    Rule(
+        id="transport-old",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_transport_old,
+        looks_at="corosync's transport.",
+        why="udp and udpu have neither several links nor encryption.",
+    ),
+    Rule(
+        id="address-is-name",
+        severity=NOTE,
+        area=AREA,
+        needs=(RING,),
+        find=_check_address_is_name,
+        looks_at="Host names in place of addresses in corosync.conf.",
+        why="A cluster should start without a name server.",
+    ),
+)

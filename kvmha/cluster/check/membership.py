@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.remedies import APPLY, set_totem
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.timing import HOLD_MS
 from kvmha.remedy import SHELL, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -17,7 +18,8 @@ if TYPE_CHECKING:
 
 AREA = "membership"
 
-TOKEN_LEAST_MS, LOST_MOST_MS = 1000, 20_000
+TOKEN_LEAST_MS = 1000
+LOST_MOST_MS = 20_000
 
 MOST_CONSENSUS_TOKENS = 2.0
 
@@ -113,7 +115,8 @@ def _check_retransmit_short(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_token_rests(facts: Facts) -> Iterator[RuleResult]:
-    hold, delay = required_ring(facts).totem.hold, facts.seconds("transition-delay", 0.0) * 1000
+    hold = required_ring(facts).totem.hold
+    delay = facts.seconds("transition-delay", 0.0) * 1000
     if facts.guests and 0 < delay <= hold:
         yield Problem(
             subject="corosync",
@@ -156,14 +159,17 @@ def _check_node_name_differs(facts: Facts) -> Iterator[RuleResult]:
     ring = {node.name for node in required_ring(facts).nodes if node.name}
     assert facts.cib is not None
     members = {node.name for node in facts.cib.nodes if node.kind in ("", "member")}
-    for name in sorted(members - ring) if ring else ():
-        yield Problem(
-            subject=name,
-            message="Pacemaker has a node of this name, corosync has none",
-            chain=f"corosync: {', '.join(sorted(ring))}; the CIB: {', '.join(sorted(members))}",
-            yaml="nodes: the name that uname -n prints on the host",
-            by_hand=(advise_step(f"crm_node --force --remove {name}", condition="if no host has this name any more"),),
-        )
+    if ring:
+        for name in sorted(members - ring):
+            yield Problem(
+                subject=name,
+                message="Pacemaker has a node of this name, corosync has none",
+                chain=f"corosync: {', '.join(sorted(ring))}; the CIB: {', '.join(sorted(members))}",
+                yaml="nodes: the name that uname -n prints on the host",
+                by_hand=(
+                    advise_step(f"crm_node --force --remove {name}", condition="if no host has this name any more"),
+                ),
+            )
 
 
 def _check_uname_differs(facts: Facts) -> Iterator[RuleResult]:
@@ -228,47 +234,131 @@ def _check_runtime_differs(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="token-short", severity=WARNING, area=AREA, needs=(RING,), find=_check_token_short,
-         looks_at="The token timeout against one second.",
-         why="A token shorter than the pauses of a loaded host or a switch port fences healthy nodes."),
-    Rule(id="token-long", severity=WARNING, area=AREA, needs=(RING,), find=_check_token_long,
-         looks_at="Token and consensus together against 20 seconds.",
-         why="Recovery starts only when a node counts as lost."),
-    Rule(id="token-coefficient", severity=NOTE, area=AREA, needs=(RING,), find=_check_token_coefficient,
-         looks_at="token_coefficient, with three nodes and more.",
-         why="corosync adds the coefficient to the token, so the token in force is longer than the configured one."),
-    Rule(id="consensus-short", severity=ERROR, area=AREA, needs=(RING,), find=_check_consensus_short,
-         looks_at="Consensus against token, with three nodes and more.",
-         why="corosync.conf(5) requires consensus to be longer than the token; otherwise the membership is unstable."),
-    Rule(id="consensus-join", severity=ERROR, area=AREA, needs=(RING,), find=_check_consensus_join,
-         looks_at="Consensus against the join timeout.",
-         why="corosync refuses to start otherwise."),
-    Rule(id="consensus-long", severity=WARNING, area=AREA, needs=(RING,), find=_check_consensus_long,
-         looks_at="Consensus against twice the token.",
-         why="At each failover, the other nodes wait for a silent node during the whole consensus."),
-    Rule(id="retransmit-short", severity=ERROR, area=AREA, needs=(RING,), find=_check_retransmit_short,
-         looks_at="Token over retransmits against corosync's smallest timer.",
-         why="corosync refuses to start otherwise."),
-    Rule(id="token-rests", severity=NOTE, area=AREA, needs=(RING, CIB), find=_check_token_rests,
-         looks_at="How long corosync holds the token on an idle ring, against transition-delay.",
-         why="After the loss of a node the first message sometimes waits for the token, and Pacemaker then waits "
-         "for a second."),
-    Rule(id="node-name-missing", severity=ERROR, area=AREA, needs=(RING,), find=_check_node_name_missing,
-         looks_at="The name of each node in corosync.conf.",
-         why="Without a name Pacemaker may know the node by two names, and fence it needlessly or not at all."),
-    Rule(id="node-id", severity=ERROR, area=AREA, needs=(RING,), find=_check_node_id,
-         looks_at="The nodeid of each node in corosync.conf.",
-         why="knet needs a nodeid for every node, each used once."),
-    Rule(id="node-name-differs", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_node_name_differs,
-         looks_at="The names of the nodes in corosync.conf and in the CIB.",
-         why="If corosync does not know a node, Pacemaker counts it as lost and fences it."),
-    Rule(id="uname-differs", severity=WARNING, area=AREA, needs=(NODES,), find=_check_uname_differs,
-         looks_at="uname -n of each node against its name in the cluster; the domain may differ.",
-         why="DRBD, among other programs, finds its node by uname -n."),
-    Rule(id="runtime-differs", severity=WARNING, area=AREA, needs=(RING, NODES), find=_check_runtime_differs,
-         looks_at="The times of the running corosync against those in corosync.conf.",
-         why="A running corosync applies a new token, but not the knet times that are derived from the token."),
-    Rule(id="conf-differs", severity=ERROR, area=AREA, needs=(NODES,), find=_check_conf_differs,
-         looks_at="corosync.conf on all nodes.",
-         why="Nodes with other times or another list of nodes do not form one cluster."),
-)  # fmt: skip
+    Rule(
+        id="token-short",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_token_short,
+        looks_at="The token timeout against one second.",
+        why="A token shorter than the pauses of a loaded host or a switch port fences healthy nodes.",
+    ),
+    Rule(
+        id="token-long",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_token_long,
+        looks_at="Token and consensus together against 20 seconds.",
+        why="Recovery starts only when a node counts as lost.",
+    ),
+    Rule(
+        id="token-coefficient",
+        severity=NOTE,
+        area=AREA,
+        needs=(RING,),
+        find=_check_token_coefficient,
+        looks_at="token_coefficient, with three nodes and more.",
+        why="corosync adds the coefficient to the token, so the token in force is longer than the configured one.",
+    ),
+    Rule(
+        id="consensus-short",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_consensus_short,
+        looks_at="Consensus against token, with three nodes and more.",
+        why="corosync.conf(5) requires consensus to be longer than the token; otherwise the membership is unstable.",
+    ),
+    Rule(
+        id="consensus-join",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_consensus_join,
+        looks_at="Consensus against the join timeout.",
+        why="corosync refuses to start otherwise.",
+    ),
+    Rule(
+        id="consensus-long",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_consensus_long,
+        looks_at="Consensus against twice the token.",
+        why="At each failover, the other nodes wait for a silent node during the whole consensus.",
+    ),
+    Rule(
+        id="retransmit-short",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_retransmit_short,
+        looks_at="Token over retransmits against corosync's smallest timer.",
+        why="corosync refuses to start otherwise.",
+    ),
+    Rule(
+        id="token-rests",
+        severity=NOTE,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_token_rests,
+        looks_at="How long corosync holds the token on an idle ring, against transition-delay.",
+        why="After the loss of a node the first message sometimes waits for the token, and Pacemaker then waits "
+        "for a second.",
+    ),
+    Rule(
+        id="node-name-missing",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_node_name_missing,
+        looks_at="The name of each node in corosync.conf.",
+        why="Without a name Pacemaker may know the node by two names, and fence it needlessly or not at all.",
+    ),
+    Rule(
+        id="node-id",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_node_id,
+        looks_at="The nodeid of each node in corosync.conf.",
+        why="knet needs a nodeid for every node, each used once.",
+    ),
+    Rule(
+        id="node-name-differs",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_node_name_differs,
+        looks_at="The names of the nodes in corosync.conf and in the CIB.",
+        why="If corosync does not know a node, Pacemaker counts it as lost and fences it.",
+    ),
+    Rule(
+        id="uname-differs",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_uname_differs,
+        looks_at="uname -n of each node against its name in the cluster; the domain may differ.",
+        why="DRBD, among other programs, finds its node by uname -n.",
+    ),
+    Rule(
+        id="runtime-differs",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, NODES),
+        find=_check_runtime_differs,
+        looks_at="The times of the running corosync against those in corosync.conf.",
+        why="A running corosync applies a new token, but not the knet times that are derived from the token.",
+    ),
+    Rule(
+        id="conf-differs",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_conf_differs,
+        looks_at="corosync.conf on all nodes.",
+        why="Nodes with other times or another list of nodes do not form one cluster.",
+    ),
+)

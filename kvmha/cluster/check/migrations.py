@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.operations import find_short_timeout
 from kvmha.cluster.check.remedies import APPLY, set_timeout
@@ -11,7 +12,6 @@ from kvmha.policy import timing
 from kvmha.policy.migration_convergence import SCHEDULES, MigrationLimits
 from kvmha.policy.migration_prediction import NONE, predict_migration
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -142,7 +142,8 @@ def _check_migration_endless(facts: Facts) -> Iterator[RuleResult]:
         if guest.dirty_mib_s is None or guest.memory_mib is None or not guest.can_migrate:
             continue
         speed = facts.bandwidth / facts.migrations_at_once
-        params, is_ours = guest.resource.params, guest.resource.agent.startswith("ocf:kvmha:")
+        params = guest.resource.params
+        is_ours = guest.resource.agent.startswith("ocf:kvmha:")
         if not _cannot_converge(facts, guest, params):
             continue
         options = [("migration_schedule", "default"), ("migration_mode", "hybrid")]
@@ -168,7 +169,9 @@ def _check_migration_endless(facts: Facts) -> Iterator[RuleResult]:
 
 def _cannot_converge(facts: Facts, guest: GuestFacts, params: Mapping[str, str]) -> bool:
     """Tell whether a guest's migration cannot complete with these parameters."""
-    memory, speed, dirty = guest.memory_mib or 0, facts.bandwidth / facts.migrations_at_once, guest.dirty_mib_s
+    memory = guest.memory_mib or 0
+    speed = facts.bandwidth / facts.migrations_at_once
+    dirty = guest.dirty_mib_s
     if timing.estimate_precopy(memory, bandwidth_mib_s=speed, dirty_mib_s=dirty).is_converging:
         return False
     if not guest.resource.agent.startswith("ocf:kvmha:"):
@@ -192,22 +195,58 @@ def _cannot_converge(facts: Facts, guest: GuestFacts, params: Mapping[str, str])
 
 
 RULES = (
-    Rule(id="migrate-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_migrate_timeout,
-         looks_at="The timeout of migrate_to against the forecast from size, bandwidth and migration-limit.",
-         why="A migration that takes too long is aborted each time, or ends in a stop on both nodes and a boot."),
-    Rule(id="arrive-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_arrive_timeout,
-         looks_at="The timeout of migrate_from.",
-         why="When this timeout expires, the guest already runs on the target."),
-    Rule(id="migration-network", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_migration_network,
-         looks_at="That migrations have a network of their own.",
-         why="Migrations saturate a link, and must not delay the token."),
-    Rule(id="migration-on-link", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_migration_on_link,
-         looks_at="migrateuri against the network of corosync's first link.",
-         why="Migrations saturate a link, and must not delay the token."),
-    Rule(id="migration-clear", severity=NOTE, area=AREA, needs=(CIB,), find=_check_migration_clear,
-         looks_at="migration_transport=tcp.",
-         why="tcp is neither encrypted nor authenticated."),
-    Rule(id="migration-endless", severity=WARNING, area=AREA, needs=(CIB,), find=_check_migration_endless,
-         looks_at="How fast a guest writes to its memory, against the bandwidth.",
-         why="Copying must be faster than writing."),
-)  # fmt: skip
+    Rule(
+        id="migrate-timeout",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_migrate_timeout,
+        looks_at="The timeout of migrate_to against the forecast from size, bandwidth and migration-limit.",
+        why="A migration that takes too long is aborted each time, or ends in a stop on both nodes and a boot.",
+    ),
+    Rule(
+        id="arrive-timeout",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_arrive_timeout,
+        looks_at="The timeout of migrate_from.",
+        why="When this timeout expires, the guest already runs on the target.",
+    ),
+    Rule(
+        id="migration-network",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_migration_network,
+        looks_at="That migrations have a network of their own.",
+        why="Migrations saturate a link, and must not delay the token.",
+    ),
+    Rule(
+        id="migration-on-link",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_migration_on_link,
+        looks_at="migrateuri against the network of corosync's first link.",
+        why="Migrations saturate a link, and must not delay the token.",
+    ),
+    Rule(
+        id="migration-clear",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_migration_clear,
+        looks_at="migration_transport=tcp.",
+        why="tcp is neither encrypted nor authenticated.",
+    ),
+    Rule(
+        id="migration-endless",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_migration_endless,
+        looks_at="How fast a guest writes to its memory, against the bandwidth.",
+        why="Copying must be faster than writing.",
+    ),
+)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.remedies import SETUP
 from kvmha.cluster.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
 from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 from kvmha.package_names import APT, REINSTALL
 from kvmha.remedy import advise, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -88,21 +89,23 @@ def _check_shutdown_order(facts: Facts) -> Iterator[RuleResult]:
             yield unknown
         pacemaker = node.unit("pacemaker.service") if node else None
         manager = node.package_manager if node else APT
-        for name in LIBVIRT_UNITS if node and pacemaker and pacemaker.is_installed else ():
-            unit = node.unit(name) if node else None
-            if unit and unit.is_installed and pacemaker and name not in pacemaker.after:
-                yield Problem(
-                    subject=node.node if node else "",
-                    message=f"at shutdown {name} stops before the cluster has moved the guests, and the node is fenced",
-                    chain=f"pacemaker.service is not After={name}",
-                    by_hand=(
-                        advise_step(
-                            f"{REINSTALL.get(manager, REINSTALL[APT])} kvmha-agents",
-                            "brings the drop-in for pacemaker.service that sets the order",
-                            node=node.node if node else "",
+        if node and pacemaker and pacemaker.is_installed:
+            for name in LIBVIRT_UNITS:
+                unit = node.unit(name) if node else None
+                if unit and unit.is_installed and pacemaker and name not in pacemaker.after:
+                    yield Problem(
+                        subject=node.node if node else "",
+                        message=f"at shutdown {name} stops before the cluster has moved the guests, and "
+                        "the node is fenced",
+                        chain=f"pacemaker.service is not After={name}",
+                        by_hand=(
+                            advise_step(
+                                f"{REINSTALL.get(manager, REINSTALL[APT])} kvmha-agents",
+                                "brings the drop-in for pacemaker.service that sets the order",
+                                node=node.node if node else "",
+                            ),
                         ),
-                    ),
-                )
+                    )
 
 
 def _check_cluster_not_enabled(facts: Facts) -> Iterator[RuleResult]:
@@ -167,57 +170,114 @@ def _check_configuration_refused(facts: Facts) -> Iterator[RuleResult]:
     for node, unknown in nodes_with(facts, "node"):
         if unknown:
             yield unknown
-        for field, (configuration, test) in CONFIGURATIONS.items() if node else ():
-            refusal = node.refusal(field) if node and is_used.get(field, True) else ""
-            if node and refusal:
-                disk = (node.sbd or {}).get("SBD_DEVICE", "").partition(";")[0]
-                yield Problem(
-                    subject=node.node,
-                    message=f"{configuration} is refused by the program that reads it, so the settings are not checked",
-                    chain=refusal,
-                    by_hand=(f"{test.format(disk=disk)}   # on {node.node}, until no error is left",),
-                )
+        if node:
+            for field, (configuration, test) in CONFIGURATIONS.items():
+                refusal = node.refusal(field) if node and is_used.get(field, True) else ""
+                if node and refusal:
+                    disk = (node.sbd or {}).get("SBD_DEVICE", "").partition(";")[0]
+                    yield Problem(
+                        subject=node.node,
+                        message=f"{configuration} is refused by the program that reads it, so the settings "
+                        "are not checked",
+                        chain=refusal,
+                        by_hand=(f"{test.format(disk=disk)}   # on {node.node}, until no error is left",),
+                    )
 
 
 def _check_alert_conf(facts: Facts) -> Iterator[RuleResult]:
     for node, unknown in nodes_with(facts, "alert_mistakes"):
         if unknown:
             yield unknown
-        for mistake in node.alert_mistakes if node else ():
-            yield Problem(
-                subject=node.node if node else "",
-                message="a line of alert.conf is ignored, so the recipient on that line gets no alerts",
-                chain=mistake,
-                by_hand=("correct the line on that node, until kvmha alerts reports no mistake",),
-            )
+        if node:
+            for mistake in node.alert_mistakes:
+                yield Problem(
+                    subject=node.node if node else "",
+                    message="a line of alert.conf is ignored, so the recipient on that line gets no alerts",
+                    chain=mistake,
+                    by_hand=("correct the line on that node, until kvmha alerts reports no mistake",),
+                )
 
 
 RULES = (
-    Rule(id="alert-conf", severity=ERROR, area=AREA, needs=(NODES,), find=_check_alert_conf,
-         looks_at="The lines of /etc/kvmha/alert.conf on each node.",
-         why="A wrong recipient goes unnoticed until an alert is lost."),
-    Rule(id="configuration-refused", severity=ERROR, area=AREA, needs=(NODES,), find=_check_configuration_refused,
-         looks_at="What corosync, drbdadm and sbd say about their own configuration on each node.",
-         why="The program keeps its old configuration, and fails at its next start."),
-    Rule(id="clock", severity=WARNING, area=AREA, needs=(NODES,), find=_check_clock,
-         looks_at="That the clock of each node is synchronised.",
-         why="Times of failures, tickets and logs are compared between nodes."),
-    Rule(id="power-key", severity=WARNING, area=AREA, needs=(NODES,), find=_check_power_key,
-         looks_at="What logind and acpid do when the power button is pressed.",
-         why="Many controllers switch a node off by pressing the button, and fencing must be immediate."),
-    Rule(id="libvirt-guests", severity=ERROR, area=AREA, needs=(NODES,), find=_check_libvirt_guests,
-         looks_at="libvirt-guests.service.",
-         why="Only the cluster may start and stop the guests."),
-    Rule(id="shutdown-order", severity=ERROR, area=AREA, needs=(NODES,), find=_check_shutdown_order,
-         looks_at="That pacemaker.service starts after libvirt's daemons.",
-         why="systemd stops services in reverse order, and Pacemaker needs libvirt to stop the guests."),
-    Rule(id="cluster-not-enabled", severity=NOTE, area=AREA, needs=(NODES,), find=_check_cluster_not_enabled,
-         looks_at="That corosync and Pacemaker start at boot.",
-         why="A node that rejoins is a spare."),
-    Rule(id="cold-start", severity=WARNING, area=AREA, needs=(NODES,), find=_check_cold_start,
-         looks_at="That corosync and Pacemaker start at boot on enough nodes for a quorum.",
-         why="Otherwise all guests wait for an administrator after a blackout."),
-    Rule(id="two-libvirts", severity=ERROR, area=AREA, needs=(NODES,), find=_check_two_libvirts,
-         looks_at="That libvirtd and the modular daemons are not both enabled.",
-         why="The daemons share files but do not know of each other."),
-)  # fmt: skip
+    Rule(
+        id="alert-conf",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_alert_conf,
+        looks_at="The lines of /etc/kvmha/alert.conf on each node.",
+        why="A wrong recipient goes unnoticed until an alert is lost.",
+    ),
+    Rule(
+        id="configuration-refused",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_configuration_refused,
+        looks_at="What corosync, drbdadm and sbd say about their own configuration on each node.",
+        why="The program keeps its old configuration, and fails at its next start.",
+    ),
+    Rule(
+        id="clock",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_clock,
+        looks_at="That the clock of each node is synchronised.",
+        why="Times of failures, tickets and logs are compared between nodes.",
+    ),
+    Rule(
+        id="power-key",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_power_key,
+        looks_at="What logind and acpid do when the power button is pressed.",
+        why="Many controllers switch a node off by pressing the button, and fencing must be immediate.",
+    ),
+    Rule(
+        id="libvirt-guests",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_libvirt_guests,
+        looks_at="libvirt-guests.service.",
+        why="Only the cluster may start and stop the guests.",
+    ),
+    Rule(
+        id="shutdown-order",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_shutdown_order,
+        looks_at="That pacemaker.service starts after libvirt's daemons.",
+        why="systemd stops services in reverse order, and Pacemaker needs libvirt to stop the guests.",
+    ),
+    Rule(
+        id="cluster-not-enabled",
+        severity=NOTE,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_cluster_not_enabled,
+        looks_at="That corosync and Pacemaker start at boot.",
+        why="A node that rejoins is a spare.",
+    ),
+    Rule(
+        id="cold-start",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_cold_start,
+        looks_at="That corosync and Pacemaker start at boot on enough nodes for a quorum.",
+        why="Otherwise all guests wait for an administrator after a blackout.",
+    ),
+    Rule(
+        id="two-libvirts",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_two_libvirts,
+        looks_at="That libvirtd and the modular daemons are not both enabled.",
+        why="The daemons share files but do not know of each other.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.guests import find_unknown_sizes
 from kvmha.cluster.check.remedies import APPLY, set_operation, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
@@ -9,7 +11,6 @@ from kvmha.policy import timing
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms, parse_timeout_ms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -213,31 +214,86 @@ def _check_on_fail_idle(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="timeout-unset", severity=ERROR, area=AREA, needs=(CIB,), find=_check_timeout_unset,
-         looks_at="That start, stop and the two halves of a migration have timeouts.",
-         why="Pacemaker gives 20 s to an operation without a timeout; a stop that takes longer ends in fencing."),
-    Rule(id="stop-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_stop_timeout,
-         looks_at="The timeout of stop against the guest's shutdown, its size, and the agent's reserve.",
-         why="A stop that takes too long fences the node, with all its other guests."),
-    Rule(id="start-timeout", severity=WARNING, area=AREA, needs=(CIB,), find=_check_start_timeout,
-         looks_at="The timeout of start against the time that libvirt may take and the size of the guest.",
-         why="Large memory is cleared before QEMU runs."),
-    Rule(id="lock-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_lock_timeout, reads=("lock_s",),
-         looks_at="The timeout of start against the time for which a server keeps the locks of a lost node.",
-         why="Fencing does not end a node's lease; a guest whose starts have failed stays down."),
-    Rule(id="monitor-missing", severity=ERROR, area=AREA, needs=(CIB,), find=_check_monitor_missing,
-         looks_at="The monitor of each guest.",
-         why="Only a monitored resource is recovered."),
-    Rule(id="monitor-slow", severity=NOTE, area=AREA, needs=(CIB,), find=_check_monitor_slow,
-         looks_at="The interval of the monitor against a minute.",
-         why="A dead QEMU goes unnoticed until the next monitor."),
-    Rule(id="monitor-timeout", severity=WARNING, area=AREA, needs=(CIB,), find=_check_monitor_timeout,
-         looks_at="The timeout of the monitor against ten seconds.",
-         why="A slow guest is not a dead one."),
-    Rule(id="stop-on-fail", severity=ERROR, area=AREA, needs=(CIB,), find=_check_stop_on_fail,
-         looks_at="on-fail of stop.",
-         why="Only fencing makes sure that a guest which does not stop is off."),
-    Rule(id="on-fail-idle", severity=WARNING, area=AREA, needs=(CIB,), find=_check_on_fail_idle,
-         looks_at="on-fail=block, and a monitor that is ignored.",
-         why="Recovery should not wait for a person."),
-)  # fmt: skip
+    Rule(
+        id="timeout-unset",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_timeout_unset,
+        looks_at="That start, stop and the two halves of a migration have timeouts.",
+        why="Pacemaker gives 20 s to an operation without a timeout; a stop that takes longer ends in fencing.",
+    ),
+    Rule(
+        id="stop-timeout",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_stop_timeout,
+        looks_at="The timeout of stop against the guest's shutdown, its size, and the agent's reserve.",
+        why="A stop that takes too long fences the node, with all its other guests.",
+    ),
+    Rule(
+        id="start-timeout",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_start_timeout,
+        looks_at="The timeout of start against the time that libvirt may take and the size of the guest.",
+        why="Large memory is cleared before QEMU runs.",
+    ),
+    Rule(
+        id="lock-timeout",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_lock_timeout,
+        reads=("lock_s",),
+        looks_at="The timeout of start against the time for which a server keeps the locks of a lost node.",
+        why="Fencing does not end a node's lease; a guest whose starts have failed stays down.",
+    ),
+    Rule(
+        id="monitor-missing",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_monitor_missing,
+        looks_at="The monitor of each guest.",
+        why="Only a monitored resource is recovered.",
+    ),
+    Rule(
+        id="monitor-slow",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_monitor_slow,
+        looks_at="The interval of the monitor against a minute.",
+        why="A dead QEMU goes unnoticed until the next monitor.",
+    ),
+    Rule(
+        id="monitor-timeout",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_monitor_timeout,
+        looks_at="The timeout of the monitor against ten seconds.",
+        why="A slow guest is not a dead one.",
+    ),
+    Rule(
+        id="stop-on-fail",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_stop_on_fail,
+        looks_at="on-fail of stop.",
+        why="Only fencing makes sure that a guest which does not stop is off.",
+    ),
+    Rule(
+        id="on-fail-idle",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_on_fail_idle,
+        looks_at="on-fail=block, and a monitor that is ignored.",
+        why="Recovery should not wait for a person.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, Unknown
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.servers import list_configured_servers
@@ -17,7 +19,6 @@ from kvmha.policy.node_facts import (
     UPS_SERVER,
 )
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -102,12 +103,24 @@ def _list_owners(facts: Facts) -> dict[str, str]:
 
 
 RULES = (
-    Rule(id="own-server", severity=WARNING, area=AREA, needs=(CIB,), find=_check_configured,
-         looks_at="The hosts of the quorum device, the fence devices, the UPS and the time servers, against guests' "
-         "names, their `service.probe`, and the floating IPs.",
-         why="A cluster that needs one of its own guests works until the day when everything is off."),
-    Rule(id="own-server-of-node", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_nodes,
-         looks_at="The same check for each node's servers of guests' storage, its time servers, and its name "
-         "servers if a name that the cluster needs is not in /etc/hosts.",
-         why="A node needs them before any guest runs."),
-)  # fmt: skip
+    Rule(
+        id="own-server",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_configured,
+        looks_at="The hosts of the quorum device, the fence devices, the UPS and the time servers, against guests' "
+        "names, their `service.probe`, and the floating IPs.",
+        why="A cluster that needs one of its own guests works until the day when everything is off.",
+    ),
+    Rule(
+        id="own-server-of-node",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_nodes,
+        looks_at="The same check for each node's servers of guests' storage, its time servers, and its name "
+        "servers if a name that the cluster needs is not in /etc/hosts.",
+        why="A node needs them before any guest runs.",
+    ),
+)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.rule import CIB, WARNING, Problem, Rule, Unknown
 from kvmha.policy.shutdown import NODES_S, NOTICE_S, format_waves, predict_seconds, stop_waves
 from kvmha.tools.pacemaker.cib import guest_order, target_role
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -38,8 +39,14 @@ def _check_battery_warning(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="battery-warning", severity=WARNING, area="recovery", needs=(CIB,), find=_check_battery_warning,
-         looks_at="The longest time of a shutdown against what the UPS has left when it calls its battery low.",
-         why="Most UPS models warn two minutes before the battery is empty. Two waves of guests may need longer to "
-         "shut down."),
-)  # fmt: skip
+    Rule(
+        id="battery-warning",
+        severity=WARNING,
+        area="recovery",
+        needs=(CIB,),
+        find=_check_battery_warning,
+        looks_at="The longest time of a shutdown against what the UPS has left when it calls its battery low.",
+        why="Most UPS models warn two minutes before the battery is empty. Two waves of guests may need longer to "
+        "shut down.",
+    ),
+)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, NODES, NOTE, WARNING, Problem, Rule, find_unknown_nodes
@@ -11,7 +12,6 @@ from kvmha.policy.cluster_processor import choose_cpu, describe_cpu, describe_ha
 from kvmha.policy.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -99,15 +99,31 @@ def _is_other(running: Cpu, defined: Cpu) -> bool:
 
 
 RULES = (
-    Rule(id="cpu-lacking", severity=WARNING, area=AREA, needs=(CIB, NODES),
-         find=functools.partial(_check_guests, are_named=True),
-         looks_at="The model and the features that each guest names, against the processor of each of its nodes.",
-         why="The guest neither starts on a node that lacks them, nor migrates there."),
-    Rule(id="cpu-of-host", severity=WARNING, area=AREA, needs=(CIB, NODES),
-         find=functools.partial(_check_guests, are_named=False),
-         looks_at="Guests with host-model or host-passthrough, on nodes with unequal processors.",
-         why="Such a guest has to be restarted when its node is drained."),
-    Rule(id="cpu-unequal", severity=NOTE, area=AREA, needs=(NODES,), find=_check_nodes,
-         looks_at="The features that the libvirt of each node can give a guest.",
-         why="Only a guest with the features that all nodes have migrates between all."),
-)  # fmt: skip
+    Rule(
+        id="cpu-lacking",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=functools.partial(_check_guests, are_named=True),
+        looks_at="The model and the features that each guest names, against the processor of each of its nodes.",
+        why="The guest neither starts on a node that lacks them, nor migrates there.",
+    ),
+    Rule(
+        id="cpu-of-host",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=functools.partial(_check_guests, are_named=False),
+        looks_at="Guests with host-model or host-passthrough, on nodes with unequal processors.",
+        why="Such a guest has to be restarted when its node is drained.",
+    ),
+    Rule(
+        id="cpu-unequal",
+        severity=NOTE,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_nodes,
+        looks_at="The features that the libvirt of each node can give a guest.",
+        why="Only a guest with the features that all nodes have migrates between all.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.remedies import APPLY, set_meta, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.policy import timing
@@ -10,7 +12,6 @@ from kvmha.policy.formats import format_exact_seconds
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -19,8 +20,9 @@ if TYPE_CHECKING:
 
 AREA = "properties"
 
-DEFAULT_ESCALATION_S, DEFAULT_DC_DEADTIME_S = 1200.0, 20.0
-"""Pacemaker's defaults of shutdown-escalation and dc-deadtime."""
+# Pacemaker's defaults of shutdown-escalation and dc-deadtime.
+DEFAULT_ESCALATION_S = 1200.0
+DEFAULT_DC_DEADTIME_S = 20.0
 
 THRESHOLD = {"migration-threshold": "3", "failure-timeout": "600s"}
 UNLIMITED = ("", "0", "INFINITY")
@@ -161,15 +163,18 @@ def _check_stickiness(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_node_standby(facts: Facts) -> Iterator[RuleResult]:
-    for node in facts.cib.nodes if facts.cib is not None else ():
-        for name in ("standby", "maintenance"):
-            if is_true(node.attributes.get(name, "false")):
-                yield Problem(
-                    subject=node.name,
-                    message="takes no guests when another node fails",
-                    chain=f"{name}={node.attributes[name]}",
-                    by_hand=(advise_step(f"pcs node un{name} {node.name}", condition="when the work there is done"),),
-                )
+    if facts.cib is not None:
+        for node in facts.cib.nodes:
+            for name in ("standby", "maintenance"):
+                if is_true(node.attributes.get(name, "false")):
+                    yield Problem(
+                        subject=node.name,
+                        message="takes no guests when another node fails",
+                        chain=f"{name}={node.attributes[name]}",
+                        by_hand=(
+                            advise_step(f"pcs node un{name} {node.name}", condition="when the work there is done"),
+                        ),
+                    )
 
 
 def _check_cib_unread(facts: Facts) -> Iterator[RuleResult]:
@@ -309,55 +314,157 @@ def _round_up_to_minutes(number: float) -> int:
 
 
 RULES = (
-    Rule(id="maintenance-mode", severity=WARNING, area=AREA, needs=(CIB,), find=_check_maintenance_mode,
-         looks_at="maintenance-mode.",
-         why="This property is easily left on."),
-    Rule(id="stop-all", severity=ERROR, area=AREA, needs=(CIB,), find=_check_stop_all,
-         looks_at="stop-all-resources.",
-         why="This property is easily left on."),
-    Rule(id="no-probes", severity=ERROR, area=AREA, needs=(CIB,), find=_check_no_probes,
-         looks_at="enable-startup-probes.",
-         why="Only a probe shows what already runs."),
-    Rule(id="migration-limit", severity=WARNING, area=AREA, needs=(CIB,), find=_check_migration_limit,
-         looks_at="migration-limit.",
-         why="The default is no limit; guests that share a link converge late, or not at all."),
-    Rule(id="start-fatal", severity=WARNING, area=AREA, needs=(CIB,), find=_check_start_fatal,
-         looks_at="start-failure-is-fatal.",
-         why="A temporary failure should not ban a node."),
-    Rule(id="threshold-missing", severity=ERROR, area=AREA, needs=(CIB,), find=_check_threshold_missing,
-         looks_at="migration-threshold of each guest, where failed starts are retried.",
-         why="A guest that cannot start on one node may start on another."),
-    Rule(id="failure-timeout", severity=NOTE, area=AREA, needs=(CIB,), find=_check_failure_timeout,
-         looks_at="failure-timeout of each guest with a migration-threshold.",
-         why="Old failures count until an administrator cleans up."),
-    Rule(id="stickiness", severity=WARNING, area=AREA, needs=(CIB,), find=_check_stickiness,
-         looks_at="resource-stickiness of each guest against its preferences for nodes.",
-         why="An administrator should choose when to move back."),
-    Rule(id="load-threshold", severity=WARNING, area=AREA, needs=(CIB,), find=_check_load_threshold,
-         looks_at="load-threshold.",
-         why="Pacemaker throttles its actions by the load of the hosts, recovery included."),
-    Rule(id="transition-delay", severity=NOTE, area=AREA, needs=(CIB,), find=_check_transition_delay,
-         looks_at="transition-delay.",
-         why="A short delay spares Pacemaker a pause of 1 s."),
-    Rule(id="dc-deadtime", severity=ERROR, area=AREA, needs=(RING, CIB), find=_check_dc_deadtime,
-         looks_at="dc-deadtime against token and consensus.",
-         why="A node must wait for messages of the other nodes before it acts alone."),
-    Rule(id="shutdown-lock", severity=WARNING, area=AREA, needs=(CIB,), find=_check_shutdown_lock,
-         looks_at="shutdown-lock.",
-         why="shutdown-lock disables failover for nodes that are shut down."),
-    Rule(id="node-standby", severity=NOTE, area=AREA, needs=(CIB,), find=_check_node_standby,
-         looks_at="standby and maintenance of the nodes.",
-         why="These attributes are easily left on."),
-    Rule(id="cib-unread", severity=NOTE, area=AREA, needs=(CIB,), find=_check_cib_unread,
-         looks_at="Parts of the CIB that this check does not understand; reports only where there are any.",
-         why="An unchecked part may be wrong."),
-    Rule(id="recheck-off", severity=WARNING, area=AREA, needs=(CIB,), find=_check_recheck_off,
-         looks_at="cluster-recheck-interval.",
-         why="Some rules depend on the date, and only this recheck evaluates them."),
-    Rule(id="shutdown-escalation", severity=WARNING, area=AREA, needs=(CIB,), find=_check_shutdown_escalation,
-         looks_at="shutdown-escalation against the time that a node needs to move or stop all guests.",
-         why="A planned reboot must not end in fencing."),
-    Rule(id="pacemaker-stop-limit", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_pacemaker_stop_limit,
-         looks_at="TimeoutStopSec of pacemaker.service against the time that a node needs to move or stop all guests.",
-         why="systemd kills a service that takes longer."),
-)  # fmt: skip
+    Rule(
+        id="maintenance-mode",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_maintenance_mode,
+        looks_at="maintenance-mode.",
+        why="This property is easily left on.",
+    ),
+    Rule(
+        id="stop-all",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_stop_all,
+        looks_at="stop-all-resources.",
+        why="This property is easily left on.",
+    ),
+    Rule(
+        id="no-probes",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_no_probes,
+        looks_at="enable-startup-probes.",
+        why="Only a probe shows what already runs.",
+    ),
+    Rule(
+        id="migration-limit",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_migration_limit,
+        looks_at="migration-limit.",
+        why="The default is no limit; guests that share a link converge late, or not at all.",
+    ),
+    Rule(
+        id="start-fatal",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_start_fatal,
+        looks_at="start-failure-is-fatal.",
+        why="A temporary failure should not ban a node.",
+    ),
+    Rule(
+        id="threshold-missing",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_threshold_missing,
+        looks_at="migration-threshold of each guest, where failed starts are retried.",
+        why="A guest that cannot start on one node may start on another.",
+    ),
+    Rule(
+        id="failure-timeout",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_failure_timeout,
+        looks_at="failure-timeout of each guest with a migration-threshold.",
+        why="Old failures count until an administrator cleans up.",
+    ),
+    Rule(
+        id="stickiness",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_stickiness,
+        looks_at="resource-stickiness of each guest against its preferences for nodes.",
+        why="An administrator should choose when to move back.",
+    ),
+    Rule(
+        id="load-threshold",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_load_threshold,
+        looks_at="load-threshold.",
+        why="Pacemaker throttles its actions by the load of the hosts, recovery included.",
+    ),
+    Rule(
+        id="transition-delay",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_transition_delay,
+        looks_at="transition-delay.",
+        why="A short delay spares Pacemaker a pause of 1 s.",
+    ),
+    Rule(
+        id="dc-deadtime",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_dc_deadtime,
+        looks_at="dc-deadtime against token and consensus.",
+        why="A node must wait for messages of the other nodes before it acts alone.",
+    ),
+    Rule(
+        id="shutdown-lock",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_shutdown_lock,
+        looks_at="shutdown-lock.",
+        why="shutdown-lock disables failover for nodes that are shut down.",
+    ),
+    Rule(
+        id="node-standby",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_node_standby,
+        looks_at="standby and maintenance of the nodes.",
+        why="These attributes are easily left on.",
+    ),
+    Rule(
+        id="cib-unread",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_cib_unread,
+        looks_at="Parts of the CIB that this check does not understand; reports only where there are any.",
+        why="An unchecked part may be wrong.",
+    ),
+    Rule(
+        id="recheck-off",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_recheck_off,
+        looks_at="cluster-recheck-interval.",
+        why="Some rules depend on the date, and only this recheck evaluates them.",
+    ),
+    Rule(
+        id="shutdown-escalation",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_shutdown_escalation,
+        looks_at="shutdown-escalation against the time that a node needs to move or stop all guests.",
+        why="A planned reboot must not end in fencing.",
+    ),
+    Rule(
+        id="pacemaker-stop-limit",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_pacemaker_stop_limit,
+        looks_at="TimeoutStopSec of pacemaker.service against the time that a node needs to move or stop all guests.",
+        why="systemd kills a service that takes longer.",
+    ),
+)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import difflib
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import set_property
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
 from kvmha.cluster.check.time_values import PROPERTIES as TIMES
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -20,14 +20,30 @@ AREA = "properties"
 
 # As the metadata of the daemons of Pacemaker 2.1.5 and 3.0.0 have them.
 BOOLEANS = (
-    "symmetric-cluster", "maintenance-mode", "start-failure-is-fatal", "enable-startup-probes", "shutdown-lock",
-    "stonith-enabled", "have-watchdog", "concurrent-fencing", "startup-fencing", "stop-all-resources",
-    "stop-orphan-resources", "stop-orphan-actions", "enable-acl",
-)  # fmt: skip
+    "symmetric-cluster",
+    "maintenance-mode",
+    "start-failure-is-fatal",
+    "enable-startup-probes",
+    "shutdown-lock",
+    "stonith-enabled",
+    "have-watchdog",
+    "concurrent-fencing",
+    "startup-fencing",
+    "stop-all-resources",
+    "stop-orphan-resources",
+    "stop-orphan-actions",
+    "enable-acl",
+)
 NUMBERS = (
-    "batch-limit", "migration-limit", "pe-error-series-max", "pe-warn-series-max", "pe-input-series-max",
-    "node-action-limit", "stonith-max-attempts", "cluster-ipc-limit",
-)  # fmt: skip
+    "batch-limit",
+    "migration-limit",
+    "pe-error-series-max",
+    "pe-warn-series-max",
+    "pe-input-series-max",
+    "node-action-limit",
+    "stonith-max-attempts",
+    "cluster-ipc-limit",
+)
 CHOICES = {
     "no-quorum-policy": ("stop", "freeze", "ignore", "demote", "fence", "suicide"),
     "stonith-action": ("reboot", "off", "poweroff"),
@@ -36,13 +52,32 @@ CHOICES = {
     "fence-reaction": ("stop", "panic"),
 }
 PROPERTIES = (
-    *BOOLEANS, *NUMBERS, *CHOICES, *TIMES, "stonith-watchdog-timeout", "load-threshold", "cluster-name",
-    "node-health-base", "node-health-green", "node-health-yellow", "node-health-red",
-)  # fmt: skip
+    *BOOLEANS,
+    *NUMBERS,
+    *CHOICES,
+    *TIMES,
+    "stonith-watchdog-timeout",
+    "load-threshold",
+    "cluster-name",
+    "node-health-base",
+    "node-health-green",
+    "node-health-yellow",
+    "node-health-red",
+)
 META_ATTRIBUTES = (
-    "priority", "critical", "target-role", "is-managed", "maintenance", "resource-stickiness", "requires",
-    "migration-threshold", "failure-timeout", "multiple-active", "allow-migrate", "allow-unhealthy-nodes",
-)  # fmt: skip
+    "priority",
+    "critical",
+    "target-role",
+    "is-managed",
+    "maintenance",
+    "resource-stickiness",
+    "requires",
+    "migration-threshold",
+    "failure-timeout",
+    "multiple-active",
+    "allow-migrate",
+    "allow-unhealthy-nodes",
+)
 
 LIKENESS = 0.9
 """From which on a name is taken for a misspelling; people and programs keep values of their own there too."""
@@ -62,24 +97,26 @@ def _has_underscores(name: str) -> bool:
 
 
 def _check_values(facts: Facts) -> Iterator[RuleResult]:
-    for name, value in facts.cib.properties.items() if facts.cib is not None else ():
-        expected = _expected(name, value) if value != "#default" else ""
-        if _has_underscores(name):
-            yield Problem(
-                subject=name,
-                message="written with underscores: Pacemaker ignores such a name, or refuses the whole configuration",
-                chain=f"{name}={value}",
-                yaml=f"properties: {name.replace('_', '-')} in its place",
-                commands=(set_property(facts, name, "", force=True),),
-            )
-        elif expected:
-            yield Problem(
-                subject=name,
-                message=f"not a valid value: {value}; Pacemaker uses its default",
-                chain=f"{name}={value}; expected {expected}",
-                yaml=f"properties: {name}: {expected}",
-                commands=(set_property(facts, name, ""),),
-            )
+    if facts.cib is not None:
+        for name, value in facts.cib.properties.items():
+            expected = _expected(name, value) if value != "#default" else ""
+            if _has_underscores(name):
+                yield Problem(
+                    subject=name,
+                    message="written with underscores: Pacemaker ignores such a name, or refuses the "
+                    "whole configuration",
+                    chain=f"{name}={value}",
+                    yaml=f"properties: {name.replace('_', '-')} in its place",
+                    commands=(set_property(facts, name, "", force=True),),
+                )
+            elif expected:
+                yield Problem(
+                    subject=name,
+                    message=f"not a valid value: {value}; Pacemaker uses its default",
+                    chain=f"{name}={value}; expected {expected}",
+                    yaml=f"properties: {name}: {expected}",
+                    commands=(set_property(facts, name, ""),),
+                )
 
 
 def _check_names(facts: Facts) -> Iterator[RuleResult]:
@@ -101,10 +138,22 @@ def _check_names(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="property-invalid", severity=ERROR, area=AREA, needs=(CIB,), find=_check_values,
-         looks_at="The values of properties that are booleans, numbers, or one of several words; names with _.",
-         why="Pacemaker logs a value that it cannot read, and goes on with its default."),
-    Rule(id="name-misspelt", severity=WARNING, area=AREA, needs=(CIB,), find=_check_names,
-         looks_at="Names of properties and resource defaults that are nearly those of Pacemaker.",
-         why="Pacemaker stores any name without a warning."),
-)  # fmt: skip
+    Rule(
+        id="property-invalid",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_values,
+        looks_at="The values of properties that are booleans, numbers, or one of several words; names with _.",
+        why="Pacemaker logs a value that it cannot read, and goes on with its default.",
+    ),
+    Rule(
+        id="name-misspelt",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_names,
+        looks_at="Names of properties and resource defaults that are nearly those of Pacemaker.",
+        why="Pacemaker stores any name without a warning.",
+    ),
+)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.remedies import ONLY_NEW, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
 from kvmha.policy.formats import format_count
 from kvmha.policy.quorum.votes import keeps_tie_breaker
 from kvmha.remedy import advise, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -126,7 +127,8 @@ def _check_last_man_standing(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_expected_votes(facts: Facts) -> Iterator[RuleResult]:
-    ring, quorum = required_ring(facts), _quorum(facts)
+    ring = required_ring(facts)
+    quorum = _quorum(facts)
     if quorum.expected_votes is None or not ring.nodes:
         return
     votes = sum(node.votes for node in ring.nodes)
@@ -167,7 +169,8 @@ def _check_device_sync_timeout(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_device_slow(facts: Facts) -> Iterator[RuleResult]:
-    ring, device = required_ring(facts), _quorum(facts).device
+    ring = required_ring(facts)
+    device = _quorum(facts).device
     if device is None or device.algorithm != "ffsplit":
         return
     if device.times.forgotten_ms > ring.totem.lost_ms * 2:
@@ -194,7 +197,8 @@ def _check_device_poll(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_device_inside(facts: Facts) -> Iterator[RuleResult]:
-    ring, device = required_ring(facts), _quorum(facts).device
+    ring = required_ring(facts)
+    device = _quorum(facts).device
     if device is None:
         return
     for node in ring.nodes:
@@ -226,7 +230,8 @@ def _check_device_tls(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_device_votes(facts: Facts) -> Iterator[RuleResult]:
-    ring, device = required_ring(facts), _quorum(facts).device
+    ring = required_ring(facts)
+    device = _quorum(facts).device
     if device is None or device.votes is None:
         return
     wanted = 1 if device.algorithm == "ffsplit" else len(ring.nodes) - 1
@@ -244,7 +249,8 @@ def _check_device_votes(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_device_algorithm(facts: Facts) -> Iterator[RuleResult]:
-    ring, device = required_ring(facts), _quorum(facts).device
+    ring = required_ring(facts)
+    device = _quorum(facts).device
     if device is not None and device.algorithm not in ("ffsplit", "lms"):
         yield Problem(
             subject="quorum device",
@@ -278,58 +284,166 @@ def _check_no_quorum_stop(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="quorum-provider", severity=ERROR, area=AREA, needs=(RING,), find=_check_quorum_provider,
-         looks_at="quorum.provider.",
-         why="corosync counts votes only with corosync_votequorum."),
-    Rule(id="two-node-missing", severity=ERROR, area=AREA, needs=(RING,), find=_check_two_node_missing,
-         looks_at="two_node, with two nodes and no quorum device.",
-         why="One of two votes is not a majority."),
-    Rule(id="two-node-on-more", severity=ERROR, area=AREA, needs=(RING,), find=_check_two_node_on_more,
-         looks_at="two_node, with any other number of nodes.",
-         why="two_node makes one vote a majority."),
-    Rule(id="wait-for-all-off", severity=ERROR, area=AREA, needs=(RING,), find=_check_wait_for_all_off,
-         looks_at="wait_for_all, with two_node.",
-         why="A booting node without a network must not fence a healthy one."),
-    Rule(id="two-node-and-device", severity=ERROR, area=AREA, needs=(RING,), find=_check_two_node_and_device,
-         looks_at="two_node together with a quorum device.",
-         why="votequorum refuses the combination."),
-    Rule(id="device-options", severity=ERROR, area=AREA, needs=(RING,), find=_check_device_options,
-         looks_at="last_man_standing, auto_tie_breaker and allow_downscale together with a quorum device.",
-         why="votequorum refuses the combination."),
-    Rule(id="last-man-standing", severity=ERROR, area=AREA, needs=(RING,), find=_check_last_man_standing,
-         looks_at="last_man_standing without wait_for_all.",
-         why="votequorum(5) asks for both."),
-    Rule(id="expected-votes", severity=ERROR, area=AREA, needs=(RING,), find=_check_expected_votes,
-         looks_at="expected_votes against the votes of the nodes and of the device.",
-         why="With too few expected votes, a minority can have quorum."),
-    Rule(id="votes-differ", severity=WARNING, area=AREA, needs=(RING, NODES), find=_check_votes_differ,
-         looks_at="The votes that corosync expects now, against those in corosync.conf.",
-         why="Expected votes that were lowered in an emergency are easily forgotten."),
-    Rule(id="device-sync-timeout", severity=ERROR, area=AREA, needs=(RING,), find=_check_device_sync_timeout,
-         looks_at="sync_timeout of the quorum device against the time until qnetd drops a silent node.",
-         why="With ffsplit the survivor gets the vote only after qnetd has dropped the other node."),
-    Rule(id="device-slow", severity=WARNING, area=AREA, needs=(RING,), find=_check_device_slow,
-         looks_at="The time until qnetd drops a silent node against token and consensus.",
-         why="With ffsplit the survivor has no quorum until qnetd has dropped the other node, and recovers nothing."),
-    Rule(id="device-poll", severity=WARNING, area=AREA, needs=(RING,), find=_check_device_poll,
-         looks_at="timeout of the quorum device against one second.",
-         why="qnetd is at another site, so its answers take longer than those in the local network."),
-    Rule(id="device-inside", severity=ERROR, area=AREA, needs=(RING,), find=_check_device_inside,
-         looks_at="That the quorum device is on none of the nodes.",
-         why="The device must survive the loss of any node."),
-    Rule(id="device-tls", severity=WARNING, area=AREA, needs=(RING,), find=_check_device_tls,
-         looks_at="tls of the quorum device.",
-         why="The device's vote decides which side survives."),
-    Rule(id="device-votes", severity=ERROR, area=AREA, needs=(RING,), find=_check_device_votes,
-         looks_at="The votes of the quorum device against its algorithm.",
-         why="corosync-qdevice(8): ffsplit has one vote, lms one less than there are nodes."),
-    Rule(id="device-algorithm", severity=ERROR, area=AREA, needs=(RING,), find=_check_device_algorithm,
-         looks_at="The algorithm of the quorum device.",
-         why="test and 2nodelms are not for production."),
-    Rule(id="no-quorum-ignore", severity=ERROR, area=AREA, needs=(CIB,), find=_check_no_quorum_ignore,
-         looks_at="no-quorum-policy=ignore.",
-         why="Without quorum a node does not know what runs on the other nodes."),
-    Rule(id="no-quorum-stop", severity=NOTE, area=AREA, needs=(CIB,), find=_check_no_quorum_stop,
-         looks_at="no-quorum-policy=stop, with three nodes.",
-         why="freeze keeps guests running until a partition with quorum has fenced the other nodes."),
-)  # fmt: skip
+    Rule(
+        id="quorum-provider",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_quorum_provider,
+        looks_at="quorum.provider.",
+        why="corosync counts votes only with corosync_votequorum.",
+    ),
+    Rule(
+        id="two-node-missing",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_two_node_missing,
+        looks_at="two_node, with two nodes and no quorum device.",
+        why="One of two votes is not a majority.",
+    ),
+    Rule(
+        id="two-node-on-more",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_two_node_on_more,
+        looks_at="two_node, with any other number of nodes.",
+        why="two_node makes one vote a majority.",
+    ),
+    Rule(
+        id="wait-for-all-off",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_wait_for_all_off,
+        looks_at="wait_for_all, with two_node.",
+        why="A booting node without a network must not fence a healthy one.",
+    ),
+    Rule(
+        id="two-node-and-device",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_two_node_and_device,
+        looks_at="two_node together with a quorum device.",
+        why="votequorum refuses the combination.",
+    ),
+    Rule(
+        id="device-options",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_device_options,
+        looks_at="last_man_standing, auto_tie_breaker and allow_downscale together with a quorum device.",
+        why="votequorum refuses the combination.",
+    ),
+    Rule(
+        id="last-man-standing",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_last_man_standing,
+        looks_at="last_man_standing without wait_for_all.",
+        why="votequorum(5) asks for both.",
+    ),
+    Rule(
+        id="expected-votes",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_expected_votes,
+        looks_at="expected_votes against the votes of the nodes and of the device.",
+        why="With too few expected votes, a minority can have quorum.",
+    ),
+    Rule(
+        id="votes-differ",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, NODES),
+        find=_check_votes_differ,
+        looks_at="The votes that corosync expects now, against those in corosync.conf.",
+        why="Expected votes that were lowered in an emergency are easily forgotten.",
+    ),
+    Rule(
+        id="device-sync-timeout",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_device_sync_timeout,
+        looks_at="sync_timeout of the quorum device against the time until qnetd drops a silent node.",
+        why="With ffsplit the survivor gets the vote only after qnetd has dropped the other node.",
+    ),
+    Rule(
+        id="device-slow",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_device_slow,
+        looks_at="The time until qnetd drops a silent node against token and consensus.",
+        why="With ffsplit the survivor has no quorum until qnetd has dropped the other node, and recovers nothing.",
+    ),
+    Rule(
+        id="device-poll",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_device_poll,
+        looks_at="timeout of the quorum device against one second.",
+        why="qnetd is at another site, so its answers take longer than those in the local network.",
+    ),
+    Rule(
+        id="device-inside",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_device_inside,
+        looks_at="That the quorum device is on none of the nodes.",
+        why="The device must survive the loss of any node.",
+    ),
+    Rule(
+        id="device-tls",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_device_tls,
+        looks_at="tls of the quorum device.",
+        why="The device's vote decides which side survives.",
+    ),
+    Rule(
+        id="device-votes",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_device_votes,
+        looks_at="The votes of the quorum device against its algorithm.",
+        why="corosync-qdevice(8): ffsplit has one vote, lms one less than there are nodes.",
+    ),
+    Rule(
+        id="device-algorithm",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_device_algorithm,
+        looks_at="The algorithm of the quorum device.",
+        why="test and 2nodelms are not for production.",
+    ),
+    Rule(
+        id="no-quorum-ignore",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_no_quorum_ignore,
+        looks_at="no-quorum-policy=ignore.",
+        why="Without quorum a node does not know what runs on the other nodes.",
+    ),
+    Rule(
+        id="no-quorum-stop",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_no_quorum_stop,
+        looks_at="no-quorum-policy=stop, with three nodes.",
+        why="freeze keeps guests running until a partition with quorum has fenced the other nodes.",
+    ),
+)

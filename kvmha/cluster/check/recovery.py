@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.rule import CIB, RING, WARNING, Problem, Rule
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.policy import fencing_levels, timing
 from kvmha.policy.power_agents import SBD_AGENTS
 from kvmha.policy.timing import TimeRange
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -86,23 +87,31 @@ def _describe_time(device: NodeFenceDevice) -> str:
 def _check_recovery_limit(facts: Facts) -> Iterator[RuleResult]:
     for node in facts.node_names:
         recovery = predict_recovery(facts, node)
-        for guest in recovery.guests if recovery else ():
-            end = guest.back
-            if recovery is None or guest.limit_s is None or end.least_s <= guest.limit_s:
-                continue
-            verb = "answers" if guest.answers else "is started"
-            yield Problem(
-                subject=guest.guest,
-                message=f"after the loss of {node} the guest {verb} after {end.least_s:.1f} s at best (recovery_limit: "
-                f"{guest.limit_s:g} s)",
-                chain=f"{recovery.chain}; started {guest.started}"
-                + (f"; answers {guest.answers}" if guest.answers else ""),
-                yaml="timing: a shorter token; or guests: a longer recovery_limit",
-            )
+        if recovery:
+            for guest in recovery.guests:
+                end = guest.back
+                if recovery is None or guest.limit_s is None or end.least_s <= guest.limit_s:
+                    continue
+                verb = "answers" if guest.answers else "is started"
+                yield Problem(
+                    subject=guest.guest,
+                    message=f"after the loss of {node} the guest {verb} after {end.least_s:.1f} s at best "
+                    "(recovery_limit: "
+                    f"{guest.limit_s:g} s)",
+                    chain=f"{recovery.chain}; started {guest.started}"
+                    + (f"; answers {guest.answers}" if guest.answers else ""),
+                    yaml="timing: a shorter token; or guests: a longer recovery_limit",
+                )
 
 
 RULES = (
-    Rule(id="recovery-limit", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_recovery_limit,
-         looks_at="The predicted time until a guest is back against its recovery_limit.",
-         why="A limit that the best case exceeds is missed at every failover."),
-)  # fmt: skip
+    Rule(
+        id="recovery-limit",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_recovery_limit,
+        looks_at="The predicted time until a guest is back against its recovery_limit.",
+        why="A limit that the best case exceeds is missed at every failover.",
+    ),
+)

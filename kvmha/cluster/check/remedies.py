@@ -7,11 +7,11 @@ What needs a value that only people know, a stopped cluster, or one certain node
 from __future__ import annotations
 
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import RENAMED
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

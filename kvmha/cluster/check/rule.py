@@ -7,11 +7,12 @@ Unknown.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts.records import DESCRIPTION, Facts
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import Remedy, advise, remedies_of
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from typing import Union
@@ -22,11 +23,15 @@ if TYPE_CHECKING:
 
     RuleResult = Union["Problem", "Unknown"]
 
-ERROR, WARNING, NOTE = "error", "warning", "note"
+ERROR = "error"
+WARNING = "warning"
+NOTE = "note"
 SEVERITIES = (ERROR, WARNING, NOTE)
 """Error: guests, data or the cluster will be lost. Warning: it hurts when something else fails. Note: good to know."""
 
-RING, CIB, NODES = "corosync.conf", "the CIB", "the nodes"
+RING = "corosync.conf"
+CIB = "the CIB"
+NODES = "the nodes"
 
 
 class Problem(Record):

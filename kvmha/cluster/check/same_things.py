@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, Problem, Rule, nodes_with
 from kvmha.cluster.facts import written_disks
 from kvmha.policy import cut_networks, disk_places
 from kvmha.remedy import advise, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -20,17 +21,19 @@ if TYPE_CHECKING:
 def _check_local_disk(facts: Facts) -> Iterator[RuleResult]:
     yield from (unknown for _, unknown in nodes_with(facts, "definitions") if unknown)
     for guest in facts.guests:
-        allowed, places = facts.allowed_nodes(guest.id), written_disks.find_places(facts, guest.resource)
+        allowed = facts.allowed_nodes(guest.id)
+        places = written_disks.find_places(facts, guest.resource)
         record = written_disks.find_record(facts, guest.resource)
-        for path in places[allowed[0]] if allowed else ():
-            by_node = {node: places[node][path] for node in allowed}
-            chain = disk_places.describe_unshared(by_node) if len(allowed) > 1 else ""
-            others = [node for node in allowed if disk_places.find_other_disks(record, node, {path: by_node[node]})]
-            if record is not None and others:
-                where = disk_places.describe_place(record.places[path], record.nodes[0])
-                chain = "; ".join(filter(None, (f"last written on {where}", chain)))
-            if chain:
-                yield _describe_local_disk(facts, guest, path, others).replace(chain=chain)
+        if allowed:
+            for path in places[allowed[0]]:
+                by_node = {node: places[node][path] for node in allowed}
+                chain = disk_places.describe_unshared(by_node) if len(allowed) > 1 else ""
+                others = [node for node in allowed if disk_places.find_other_disks(record, node, {path: by_node[node]})]
+                if record is not None and others:
+                    where = disk_places.describe_place(record.places[path], record.nodes[0])
+                    chain = "; ".join(filter(None, (f"last written on {where}", chain)))
+                if chain:
+                    yield _describe_local_disk(facts, guest, path, others).replace(chain=chain)
 
 
 def _describe_local_disk(facts: Facts, guest: GuestFacts, path: str, others: list[str]) -> Problem:
@@ -96,15 +99,34 @@ def _check_secret_differs(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="local-disk", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_local_disk, reads=("places",),
-         looks_at="What each written disk lies on, on each node that may run its guest: shared storage, a file system "
-         "of the node, a volume group or a disk.",
-         why="A file or volume of the same name on another node is an old copy."),
-    Rule(id="network-cut", severity=ERROR, area=AREA, needs=(CIB,), find=_check_network_cut,
-         looks_at="The guests' ports and their bridges' uplinks, as each node reports them.",
-         why="A guest keeps running on such a bridge, and only its own node reaches it."),
-    Rule(id="secret-differs", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_secret_differs,
-         reads=("secrets",),
-         looks_at="The values of libvirt's secrets that guests name, by digests that are keyed with corosync's key.",
-         why="A mistyped passphrase shows only at the failover."),
-)  # fmt: skip
+    Rule(
+        id="local-disk",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_local_disk,
+        reads=("places",),
+        looks_at="What each written disk lies on, on each node that may run its guest: shared storage, a file system "
+        "of the node, a volume group or a disk.",
+        why="A file or volume of the same name on another node is an old copy.",
+    ),
+    Rule(
+        id="network-cut",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_network_cut,
+        looks_at="The guests' ports and their bridges' uplinks, as each node reports them.",
+        why="A guest keeps running on such a bridge, and only its own node reaches it.",
+    ),
+    Rule(
+        id="secret-differs",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_secret_differs,
+        reads=("secrets",),
+        looks_at="The values of libvirt's secrets that guests name, by digests that are keyed with corosync's key.",
+        why="A mistyped passphrase shows only at the failover.",
+    ),
+)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.remedies import SETUP, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.cluster.facts.fence_times import fence_timeout
@@ -14,7 +16,6 @@ from kvmha.remedy import advise, advise_step
 from kvmha.tools.fencing.sbd import node_name
 from kvmha.tools.pacemaker.cib.properties import version_of
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -138,7 +139,8 @@ def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[RuleResult]:
     version = version_of(facts.cib.properties) if facts.cib is not None else ()
     if not version or version >= timing.WATCHDOG_COUNTED_SINCE:
         return
-    wait, share = facts.watchdog_wait_s, round(timing.WATCHDOG_TURN_FACTOR - 1, 3)
+    wait = facts.watchdog_wait_s
+    share = round(timing.WATCHDOG_TURN_FACTOR - 1, 3)
     for level, limits in _watchdog_levels(facts):
         reserve = share * sum(limits.values())
         if limits and wait > reserve:
@@ -204,20 +206,23 @@ def _check_sbd_diskless_pair(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_sbd_device_sync(facts: Facts) -> Iterator[RuleResult]:
     device = facts.ring.quorum.device if facts.ring is not None else None
-    for sbd, unknown in _used_sbd(facts) if device is not None else ():
-        if unknown:
-            yield unknown
-        elif sbd and device and device.times.sync_timeout / 1000.0 > sbd.watchdog_s:
-            yield Problem(
-                subject="sbd",
-                message="the watchdog timeout ends before the quorum device votes: sbd resets healthy nodes",
-                chain=f"quorum device sync_timeout {device.times.sync_timeout / 1000:g} s > watchdog timeout "
-                f"{sbd.watchdog_s:g} s",
-                yaml=f"sbd: {{watchdog_timeout: {int(device.times.sync_timeout / 1000) + 5}}}",
-                by_hand=(
-                    advise(f"pcs stonith sbd enable SBD_WATCHDOG_TIMEOUT={int(device.times.sync_timeout / 1000) + 5}"),
-                ),
-            )
+    if device is not None:
+        for sbd, unknown in _used_sbd(facts):
+            if unknown:
+                yield unknown
+            elif sbd and device and device.times.sync_timeout / 1000.0 > sbd.watchdog_s:
+                yield Problem(
+                    subject="sbd",
+                    message="the watchdog timeout ends before the quorum device votes: sbd resets healthy nodes",
+                    chain=f"quorum device sync_timeout {device.times.sync_timeout / 1000:g} s > watchdog timeout "
+                    f"{sbd.watchdog_s:g} s",
+                    yaml=f"sbd: {{watchdog_timeout: {int(device.times.sync_timeout / 1000) + 5}}}",
+                    by_hand=(
+                        advise(
+                            f"pcs stonith sbd enable SBD_WATCHDOG_TIMEOUT={int(device.times.sync_timeout / 1000) + 5}"
+                        ),
+                    ),
+                )
 
 
 def _check_sbd_delay_start(facts: Facts) -> Iterator[RuleResult]:
@@ -228,7 +233,8 @@ def _check_sbd_delay_start(facts: Facts) -> Iterator[RuleResult]:
             yield unknown
         if sbd is None or sbd.is_diskless or sbd.delay_start_s is None:
             continue
-        lost, delay = facts.ring.totem.lost_ms / 1000.0, _longest_delay(facts)
+        lost = facts.ring.totem.lost_ms / 1000.0
+        delay = _longest_delay(facts)
         least = lost + delay + sbd.msgwait_s
         if sbd.delay_start_s < least and facts.is_pair:
             yield Problem(
@@ -364,54 +370,148 @@ def _round_up(number: float) -> int:
 
 
 RULES = (
-    Rule(id="sbd-msgwait", severity=ERROR, area=AREA, find=_check_sbd_msgwait,
-         looks_at="msgwait on the disk against twice the watchdog timeout.",
-         why="sbd(8): the node must be down before the cluster counts it as fenced."),
-    Rule(id="sbd-stonith-timeout", severity=ERROR, area=AREA, needs=(CIB,), find=_check_sbd_stonith_timeout,
-         looks_at="stonith-timeout against 1.2 times msgwait and the delay.",
-         why="sbd(8): fencing by disk always takes msgwait."),
-    Rule(id="sbd-watchdog-wait", severity=ERROR, area=AREA, needs=(CIB,), find=_check_sbd_watchdog_wait,
-         looks_at="stonith-watchdog-timeout against twice the watchdog timeout, without a disk.",
-         why="Until the watchdog has reset it, the node may go on running."),
-    Rule(id="sbd-watchdog-turn", severity=ERROR, area=AREA, needs=(CIB,), find=_check_sbd_watchdog_turn,
-         looks_at="The timeouts of the devices in front of a watchdog against 1.2 times stonith-timeout.",
-         why="Pacemaker ignores a watchdog whose turn comes after 1.2 times stonith-timeout (fenced_remote.c)."),
-    Rule(id="sbd-watchdog-reserve", severity=ERROR, area=AREA, needs=(CIB,), find=_check_sbd_watchdog_reserve,
-         looks_at="stonith-watchdog-timeout against a fifth of the time that the devices before the watchdog "
-         "have, with Pacemaker before 2.1.6.",
-         why="Fencing times out after 1.2 times the devices' timeouts, and the wait for the watchdog must fit into "
-         "that time (fenced_remote.c)."),
-    Rule(id="sbd-watchdog-unset", severity=ERROR, area=AREA, needs=(CIB,), find=_check_sbd_watchdog_unset,
-         looks_at="stonith-watchdog-timeout, without a disk.",
-         why="Pacemaker relies on the watchdog only if this property is set."),
-    Rule(id="watchdog-without-sbd", severity=ERROR, area=AREA, needs=(CIB,), find=_check_watchdog_without_sbd,
-         looks_at="stonith-watchdog-timeout where sbd does not run.",
-         why="Pacemaker would count a node as fenced although it still runs."),
-    Rule(id="sbd-diskless-pair", severity=ERROR, area=AREA, needs=(RING,), find=_check_sbd_diskless_pair,
-         looks_at="sbd without a disk on two nodes.",
-         why="sbd without a disk needs a real majority: three nodes, or a quorum device."),
-    Rule(id="sbd-device-sync", severity=ERROR, area=AREA, needs=(RING,), find=_check_sbd_device_sync,
-         looks_at="The watchdog timeout against sync_timeout of the quorum device.",
-         why="sbd treats a quorum that comes after the watchdog timeout as lost (sbd-cluster.c)."),
-    Rule(id="sbd-delay-start", severity=WARNING, area=AREA, needs=(RING,), find=_check_sbd_delay_start,
-         looks_at="SBD_DELAY_START against token, consensus, delay and msgwait, on a pair.",
-         why="Without the delay, a node that boots fast is back before its fencing has finished."),
-    Rule(id="sbd-start-limit", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sbd_start_limit,
-         looks_at="TimeoutStartSec of sbd.service against SBD_DELAY_START.",
-         why="systemd must wait longer than sbd does."),
-    Rule(id="sbd-softdog", severity=WARNING, area=AREA, needs=(NODES,), find=_check_sbd_softdog,
-         looks_at="The driver of the watchdog.",
-         why="softdog needs a kernel that works."),
-    Rule(id="sbd-no-watchdog", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sbd_no_watchdog,
-         looks_at="That each node has a watchdog where sbd is used.",
-         why="sbd resets a node by no longer feeding its watchdog."),
-    Rule(id="sbd-differs", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sbd_differs,
-         looks_at="sbd's disks and times on all nodes.",
-         why="The nodes must agree on when a node is dead."),
-    Rule(id="sbd-node-name", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sbd_node_name,
-         looks_at="The host's name, or -n in SBD_OPTS, against the node's name in the cluster.",
-         why="sbd finds its slot and Pacemaker's state of its node by that name; a domain makes it another one."),
-    Rule(id="sbd-two-disks", severity=NOTE, area=AREA, find=_check_sbd_two_disks,
-         looks_at="The number of sbd's disks.",
-         why="sbd needs the majority of its disks."),
-)  # fmt: skip
+    Rule(
+        id="sbd-msgwait",
+        severity=ERROR,
+        area=AREA,
+        find=_check_sbd_msgwait,
+        looks_at="msgwait on the disk against twice the watchdog timeout.",
+        why="sbd(8): the node must be down before the cluster counts it as fenced.",
+    ),
+    Rule(
+        id="sbd-stonith-timeout",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_sbd_stonith_timeout,
+        looks_at="stonith-timeout against 1.2 times msgwait and the delay.",
+        why="sbd(8): fencing by disk always takes msgwait.",
+    ),
+    Rule(
+        id="sbd-watchdog-wait",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_sbd_watchdog_wait,
+        looks_at="stonith-watchdog-timeout against twice the watchdog timeout, without a disk.",
+        why="Until the watchdog has reset it, the node may go on running.",
+    ),
+    Rule(
+        id="sbd-watchdog-turn",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_sbd_watchdog_turn,
+        looks_at="The timeouts of the devices in front of a watchdog against 1.2 times stonith-timeout.",
+        why="Pacemaker ignores a watchdog whose turn comes after 1.2 times stonith-timeout (fenced_remote.c).",
+    ),
+    Rule(
+        id="sbd-watchdog-reserve",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_sbd_watchdog_reserve,
+        looks_at="stonith-watchdog-timeout against a fifth of the time that the devices before the watchdog "
+        "have, with Pacemaker before 2.1.6.",
+        why="Fencing times out after 1.2 times the devices' timeouts, and the wait for the watchdog must fit into "
+        "that time (fenced_remote.c).",
+    ),
+    Rule(
+        id="sbd-watchdog-unset",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_sbd_watchdog_unset,
+        looks_at="stonith-watchdog-timeout, without a disk.",
+        why="Pacemaker relies on the watchdog only if this property is set.",
+    ),
+    Rule(
+        id="watchdog-without-sbd",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_watchdog_without_sbd,
+        looks_at="stonith-watchdog-timeout where sbd does not run.",
+        why="Pacemaker would count a node as fenced although it still runs.",
+    ),
+    Rule(
+        id="sbd-diskless-pair",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_sbd_diskless_pair,
+        looks_at="sbd without a disk on two nodes.",
+        why="sbd without a disk needs a real majority: three nodes, or a quorum device.",
+    ),
+    Rule(
+        id="sbd-device-sync",
+        severity=ERROR,
+        area=AREA,
+        needs=(RING,),
+        find=_check_sbd_device_sync,
+        looks_at="The watchdog timeout against sync_timeout of the quorum device.",
+        why="sbd treats a quorum that comes after the watchdog timeout as lost (sbd-cluster.c).",
+    ),
+    Rule(
+        id="sbd-delay-start",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING,),
+        find=_check_sbd_delay_start,
+        looks_at="SBD_DELAY_START against token, consensus, delay and msgwait, on a pair.",
+        why="Without the delay, a node that boots fast is back before its fencing has finished.",
+    ),
+    Rule(
+        id="sbd-start-limit",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_sbd_start_limit,
+        looks_at="TimeoutStartSec of sbd.service against SBD_DELAY_START.",
+        why="systemd must wait longer than sbd does.",
+    ),
+    Rule(
+        id="sbd-softdog",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_sbd_softdog,
+        looks_at="The driver of the watchdog.",
+        why="softdog needs a kernel that works.",
+    ),
+    Rule(
+        id="sbd-no-watchdog",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_sbd_no_watchdog,
+        looks_at="That each node has a watchdog where sbd is used.",
+        why="sbd resets a node by no longer feeding its watchdog.",
+    ),
+    Rule(
+        id="sbd-differs",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_sbd_differs,
+        looks_at="sbd's disks and times on all nodes.",
+        why="The nodes must agree on when a node is dead.",
+    ),
+    Rule(
+        id="sbd-node-name",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_sbd_node_name,
+        looks_at="The host's name, or -n in SBD_OPTS, against the node's name in the cluster.",
+        why="sbd finds its slot and Pacemaker's state of its node by that name; a domain makes it another one.",
+    ),
+    Rule(
+        id="sbd-two-disks",
+        severity=NOTE,
+        area=AREA,
+        find=_check_sbd_two_disks,
+        looks_at="The number of sbd's disks.",
+        why="sbd needs the majority of its disks.",
+    ),
+)

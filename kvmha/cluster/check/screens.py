@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
 from kvmha.cluster.facts.records import KEPT, definition_path
@@ -9,7 +11,6 @@ from kvmha.remedy import advise, advise_step
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
@@ -52,8 +53,14 @@ def _find_passwords(facts: Facts, path: str) -> Collection[str]:
 
 
 RULES = (
-    Rule(id="open-screen", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_open_screen,
-         reads=("open_screens",),
-         looks_at="VNC and SPICE of each guest, in its definition and as it runs: a port without a password.",
-         why="Screen and keyboard are root in most guests. `kvmha guest console` needs no port."),
-)  # fmt: skip
+    Rule(
+        id="open-screen",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_open_screen,
+        reads=("open_screens",),
+        looks_at="VNC and SPICE of each guest, in its definition and as it runs: a port without a password.",
+        why="Screen and keyboard are root in most guests. `kvmha guest console` needs no port.",
+    ),
+)

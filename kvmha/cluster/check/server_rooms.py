@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import itertools
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.drbd_configuration import PING_TIMEOUT_DS, TIMEOUT_DS, net_number
 from kvmha.cluster.check.rule import CIB, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, required_ring
@@ -15,7 +16,6 @@ from kvmha.policy.fencing_levels import ROOM_LOST, predict_course
 from kvmha.policy.network_links import normalize_address
 from kvmha.remedy import advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -29,8 +29,9 @@ AREA = "server rooms"
 MARGIN = 4
 """How many usual round trips a timeout has to last: a full line, or a packet that is sent again, takes several."""
 
-NOTICED_MS, SLOW_MS = 1.0, 5.0
-"""Round trips from which on the line costs a write more than a flash disk does, and as much as a rotating one."""
+# Round trips from which on the line costs a write more than a flash disk does, and as much as a rotating one.
+NOTICED_MS = 1.0
+SLOW_MS = 5.0
 
 
 # ------------------------------------------------------------------ the loss of one
@@ -45,7 +46,8 @@ def _list_dispensable(facts: Facts) -> list[str]:
 
 
 def _check_votes(facts: Facts) -> Iterator[RuleResult]:
-    rooms, has_device = facts.server_rooms, required_ring(facts).quorum.device is not None
+    rooms = facts.server_rooms
+    has_device = required_ring(facts).quorum.device is not None
     for room in rooms.nodes:
         rest = _judge_rest(facts, room)
         if rest.part.is_quorate:
@@ -110,7 +112,8 @@ def _check_replicas(facts: Facts) -> Iterator[RuleResult]:
     rooms = facts.server_rooms
     dispensable = _list_dispensable(facts)
     for resource in facts.drbd or ():
-        replicas, voters = _list_replicas(facts, resource), [_find_node(facts, host) for host in resource.hosts]
+        replicas = _list_replicas(facts, resource)
+        voters = [_find_node(facts, host) for host in resource.hosts]
         for room, nodes in rooms.nodes.items():
             left = [voter for voter in voters if voter not in nodes]
             kept = [replica for replica in replicas if replica in left]
@@ -140,7 +143,8 @@ def _check_replicas(facts: Facts) -> Iterator[RuleResult]:
 
 def _measure(facts: Facts) -> dict[tuple[int, str, str], float]:
     """Return the round trip in ms by link and pair of nodes in different server rooms; the worse of both views."""
-    rooms, names = facts.server_rooms, {node.nodeid: node.name for node in required_ring(facts).nodes}
+    rooms = facts.server_rooms
+    names = {node.nodeid: node.name for node in required_ring(facts).nodes}
     times: dict[tuple[int, str, str], float] = {}
     for node in facts.nodes:
         for trip in node.round_trips or ():
@@ -152,7 +156,8 @@ def _measure(facts: Facts) -> dict[tuple[int, str, str], float]:
 
 def _list_unmeasured(facts: Facts) -> Iterator[Unknown]:
     """Yield the pairs of nodes in different server rooms of which neither has told a round trip."""
-    rooms, measured = facts.server_rooms, {(one, other) for _, one, other in _measure(facts)}
+    rooms = facts.server_rooms
+    measured = {(one, other) for _, one, other in _measure(facts)}
     placed = sorted(node for nodes in rooms.nodes.values() for node in nodes)
     for one, other in itertools.combinations(placed, 2):
         if rooms.of_node(one) != rooms.of_node(other) and (one, other) not in measured:
@@ -162,7 +167,8 @@ def _list_unmeasured(facts: Facts) -> Iterator[Unknown]:
 
 def _check_corosync_times(facts: Facts) -> Iterator[RuleResult]:
     yield from _list_unmeasured(facts)
-    totem, times = required_ring(facts).totem, _measure(facts)
+    totem = required_ring(facts).totem
+    times = _measure(facts)
     for link in totem.links:
         trips = [(ms, one, other) for (number, one, other), ms in times.items() if number == link.number]
         ms, one, other = max(trips, default=(0.0, "", ""))
@@ -189,14 +195,17 @@ def _find_drbd_trip(facts: Facts, resource: DrbdResource) -> tuple[float, str]:
 
     On a network that is none of corosync's it is taken to be that of the fastest link.
     """
-    ring, replicas, by_link = required_ring(facts), set(_list_replicas(facts, resource)), dict[int, tuple[float, str]]()
+    ring = required_ring(facts)
+    replicas = set(_list_replicas(facts, resource))
+    by_link = dict[int, tuple[float, str]]()
     for (link, one, other), ms in sorted(_measure(facts).items(), key=lambda item: item[1]):
         if {one, other} <= replicas:
             by_link[link] = ms, f"{one} to {other} on link {link}: {ms:.1f} ms"
     own = [
-        trip for link, trip in by_link.items()
+        trip
+        for link, trip in by_link.items()
         if any(normalize_address(address) in resource.links for _, address in ring.addresses(link))
-    ]  # fmt: skip
+    ]
     return max(own) if own else min(by_link.values(), default=(0.0, ""))
 
 
@@ -205,7 +214,8 @@ def _check_drbd_times(facts: Facts) -> Iterator[RuleResult]:
     for resource in facts.drbd or ():
         ms, where = _find_drbd_trip(facts, resource)
         for option, default in (("ping-timeout", PING_TIMEOUT_DS), ("timeout", TIMEOUT_DS)):
-            limit_ms, wanted = 100 * net_number(resource, option, default), math.ceil(MARGIN * ms / 100)
+            limit_ms = 100 * net_number(resource, option, default)
+            wanted = math.ceil(MARGIN * ms / 100)
             if limit_ms < MARGIN * ms:
                 yield Problem(
                     subject=f"DRBD {resource.name}",
@@ -220,7 +230,8 @@ def _check_drbd_times(facts: Facts) -> Iterator[RuleResult]:
 def _check_writes(facts: Facts, *, least_ms: float, below_ms: float) -> Iterator[RuleResult]:
     yield from _list_unmeasured(facts) if facts.drbd else ()
     for resource in facts.drbd or ():
-        (ms, where), protocol = _find_drbd_trip(facts, resource), (resource.option("net", "protocol") or "C").upper()
+        (ms, where) = _find_drbd_trip(facts, resource)
+        protocol = (resource.option("net", "protocol") or "C").upper()
         if protocol != "A" and least_ms <= ms < below_ms:
             yield Problem(
                 subject=f"DRBD {resource.name}",
@@ -232,28 +243,68 @@ def _check_writes(facts: Facts, *, least_ms: float, below_ms: float) -> Iterator
 
 
 RULES = (
-    Rule(id="server-room-votes", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_votes,
-         looks_at="The votes that are left without each server room, and the server room of the quorum device.",
-         why="Without quorum the nodes that are left start nothing."),
-    Rule(id="server-room-fencing", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_fencing,
-         looks_at="Whether the nodes of each server room can be fenced when nothing in it answers.",
-         why="Controllers and sockets are lost with their server room, and no guest starts before its node is fenced."),
-    Rule(id="server-room-replicas", severity=WARNING, area=AREA, needs=(RING, CIB), find=_check_replicas,
-         looks_at="The server rooms of each DRBD resource's replicas and votes.",
-         why="A guest starts in another server room only if its disk is there, and may be written."),
-    Rule(id="server-room-corosync", severity=WARNING, area=AREA, needs=(RING, CIB, NODES), find=_check_corosync_times,
-         looks_at=f"{MARGIN} times knet's round trip between server rooms, against the token's retransmission, "
-         "knet_ping_timeout and consensus.",
-         why="An answer that comes too late counts as no answer."),
-    Rule(id="server-room-drbd", severity=WARNING, area=AREA, needs=(RING, CIB, NODES), find=_check_drbd_times,
-         looks_at="The round trip between server rooms, against DRBD's ping-timeout and timeout.",
-         why="A peer that answers late counts as lost, and is fenced."),
-    Rule(id="server-room-writes-slow", severity=WARNING, area=AREA, needs=(RING, CIB, NODES),
-         find=functools.partial(_check_writes, least_ms=SLOW_MS, below_ms=math.inf),
-         looks_at=f"Whether the round trip between replicas in different server rooms is {SLOW_MS:g} ms or more.",
-         why="With protocol C each write waits for one round trip."),
-    Rule(id="server-room-writes", severity=NOTE, area=AREA, needs=(RING, CIB, NODES),
-         find=functools.partial(_check_writes, least_ms=NOTICED_MS, below_ms=SLOW_MS),
-         looks_at=f"Whether that round trip is {NOTICED_MS:g} ms or more.",
-         why="That is longer than a write to a flash disk takes."),
-)  # fmt: skip
+    Rule(
+        id="server-room-votes",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_votes,
+        looks_at="The votes that are left without each server room, and the server room of the quorum device.",
+        why="Without quorum the nodes that are left start nothing.",
+    ),
+    Rule(
+        id="server-room-fencing",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_fencing,
+        looks_at="Whether the nodes of each server room can be fenced when nothing in it answers.",
+        why="Controllers and sockets are lost with their server room, and no guest starts before its node is fenced.",
+    ),
+    Rule(
+        id="server-room-replicas",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB),
+        find=_check_replicas,
+        looks_at="The server rooms of each DRBD resource's replicas and votes.",
+        why="A guest starts in another server room only if its disk is there, and may be written.",
+    ),
+    Rule(
+        id="server-room-corosync",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB, NODES),
+        find=_check_corosync_times,
+        looks_at=f"{MARGIN} times knet's round trip between server rooms, against the token's retransmission, "
+        "knet_ping_timeout and consensus.",
+        why="An answer that comes too late counts as no answer.",
+    ),
+    Rule(
+        id="server-room-drbd",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB, NODES),
+        find=_check_drbd_times,
+        looks_at="The round trip between server rooms, against DRBD's ping-timeout and timeout.",
+        why="A peer that answers late counts as lost, and is fenced.",
+    ),
+    Rule(
+        id="server-room-writes-slow",
+        severity=WARNING,
+        area=AREA,
+        needs=(RING, CIB, NODES),
+        find=functools.partial(_check_writes, least_ms=SLOW_MS, below_ms=math.inf),
+        looks_at=f"Whether the round trip between replicas in different server rooms is {SLOW_MS:g} ms or more.",
+        why="With protocol C each write waits for one round trip.",
+    ),
+    Rule(
+        id="server-room-writes",
+        severity=NOTE,
+        area=AREA,
+        needs=(RING, CIB, NODES),
+        find=functools.partial(_check_writes, least_ms=NOTICED_MS, below_ms=SLOW_MS),
+        looks_at=f"Whether that round trip is {NOTICED_MS:g} ms or more.",
+        why="That is longer than a write to a flash disk takes.",
+    ),
+)

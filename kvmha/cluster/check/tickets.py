@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.policy.fencing_levels import without_reserve, worst_case_s
@@ -9,7 +11,6 @@ from kvmha.policy.formats import format_exact_seconds
 from kvmha.policy.timing.recovery import DECIDE_MOST_S
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -23,16 +24,17 @@ AREA = "tickets"
 
 def _ticket_constraints(facts: Facts) -> Iterator[tuple[Ticket, BoothTicket | None, Unknown | None]]:
     """Yield each constraint on a ticket with that ticket's times, or why these are not known."""
-    for constraint in facts.cib.tickets if facts.cib is not None else ():
-        if facts.booth is None:
-            yield (
-                constraint,
-                None,
-                Unknown(subject=constraint.ticket, message="times are only on the nodes, in /etc/booth"),
-            )
-        else:
-            matches = [ticket for ticket in facts.booth.tickets if ticket.name == constraint.ticket]
-            yield constraint, matches[0] if matches else None, None
+    if facts.cib is not None:
+        for constraint in facts.cib.tickets:
+            if facts.booth is None:
+                yield (
+                    constraint,
+                    None,
+                    Unknown(subject=constraint.ticket, message="times are only on the nodes, in /etc/booth"),
+                )
+            else:
+                matches = [ticket for ticket in facts.booth.tickets if ticket.name == constraint.ticket]
+                yield constraint, matches[0] if matches else None, None
 
 
 def _check_ticket_overlap(facts: Facts) -> Iterator[RuleResult]:
@@ -79,7 +81,8 @@ def _describe_overlap(ticket: BoothTicket, needed: float, chain: str) -> Problem
 
 def _longest_fencing(facts: Facts, *, with_later_levels: bool = False) -> tuple[float, str]:
     """Return the longest time of a node's fencing, and the calculation."""
-    worst, which = 0.0, "a watchdog"
+    worst = 0.0
+    which = "a watchdog"
     for node in facts.node_names:
         levels = list_levels(facts, node) if with_later_levels else without_reserve(list_levels(facts, node))
         if worst_case_s(levels) > worst:
@@ -93,30 +96,35 @@ def _longest_fencing(facts: Facts, *, with_later_levels: bool = False) -> tuple[
 def _longest_stop(facts: Facts, constraint: Ticket) -> tuple[float, str]:
     """Return the longest time to stop what a constraint binds, and the calculation."""
     names = {constraint.resource, *(name for group in constraint.sets for name in group.resources)}
-    worst, which = 0.0, constraint.resource
-    for resource in facts.cib.primitives() if facts.cib is not None else ():
-        if resource.id in names or resource.parent in names:
-            limit = facts.timeout_s(facts.cib.effective(resource), "stop")[0] if facts.cib is not None else 0.0
-            if limit > worst:
-                worst, which = limit, resource.id
+    worst = 0.0
+    which = constraint.resource
+    if facts.cib is not None:
+        for resource in facts.cib.primitives():
+            if resource.id in names or resource.parent in names:
+                limit = facts.timeout_s(facts.cib.effective(resource), "stop")[0] if facts.cib is not None else 0.0
+                if limit > worst:
+                    worst = limit
+                    which = resource.id
     needed = DECIDE_MOST_S + worst
     return needed, f"decision {DECIDE_MOST_S:g} + stop of {which} {worst:g} = {needed:g} s"
 
 
 def _check_ticket_retries(facts: Facts) -> Iterator[RuleResult]:
     yield from (unknown for _, _, unknown in _ticket_constraints(facts) if unknown)
-    for ticket in facts.booth.tickets if facts.booth is not None else ():
-        total = ticket.timeout * (ticket.retries + 1)
-        if total >= ticket.renewal:
-            yield Problem(
-                subject=ticket.name,
-                message="the next renewal is due before the retries of the last renewal have ended, and a valid ticket "
-                "is lost",
-                chain=f"timeout {ticket.timeout:g} x (retries {ticket.retries} + 1) = {total:g} s >= renewal "
-                f"{ticket.renewal:g} s",
-                yaml=f"booth: tickets: {{expire: {int(total * 2) + 60}}}",
-                by_hand=(f"expire = {int(total * 2) + 60}   # in booth.conf, at all sites",),
-            )
+    if facts.booth is not None:
+        for ticket in facts.booth.tickets:
+            total = ticket.timeout * (ticket.retries + 1)
+            if total >= ticket.renewal:
+                yield Problem(
+                    subject=ticket.name,
+                    message="the next renewal is due before the retries of the last renewal have ended, "
+                    "and a valid ticket "
+                    "is lost",
+                    chain=f"timeout {ticket.timeout:g} x (retries {ticket.retries} + 1) = {total:g} s >= renewal "
+                    f"{ticket.renewal:g} s",
+                    yaml=f"booth: tickets: {{expire: {int(total * 2) + 60}}}",
+                    by_hand=(f"expire = {int(total * 2) + 60}   # in booth.conf, at all sites",),
+                )
 
 
 def _check_ticket_voters(facts: Facts) -> Iterator[RuleResult]:
@@ -149,19 +157,47 @@ def _check_ticket_unknown(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="ticket-overlap", severity=ERROR, area=AREA, needs=(CIB,), find=_check_ticket_overlap,
-         looks_at="acquire-after of each ticket against the fencing, or the stop, of the ticket's resources.",
-         why="boothd(8): in this time the site that lost a ticket releases its resources."),
-    Rule(id="ticket-later-level", severity=WARNING, area=AREA, needs=(CIB,), find=_check_later_levels,
-         looks_at="acquire-after against a fencing by the last level.",
-         why="The levels before it time out first."),
-    Rule(id="ticket-retries", severity=ERROR, area=AREA, find=_check_ticket_retries,
-         looks_at="timeout times retries of each ticket against its renewal.",
-         why="boothd(8) requires the retries to end before the next renewal."),
-    Rule(id="ticket-voters", severity=ERROR, area=AREA, find=_check_ticket_voters,
-         looks_at="The number of sites and arbitrators.",
-         why="A ticket is granted by a majority."),
-    Rule(id="ticket-unknown", severity=ERROR, area=AREA, needs=(CIB,), find=_check_ticket_unknown,
-         looks_at="The tickets that constraints name against those of booth.",
-         why="A resource whose ticket nobody grants never starts."),
-)  # fmt: skip
+    Rule(
+        id="ticket-overlap",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_ticket_overlap,
+        looks_at="acquire-after of each ticket against the fencing, or the stop, of the ticket's resources.",
+        why="boothd(8): in this time the site that lost a ticket releases its resources.",
+    ),
+    Rule(
+        id="ticket-later-level",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_later_levels,
+        looks_at="acquire-after against a fencing by the last level.",
+        why="The levels before it time out first.",
+    ),
+    Rule(
+        id="ticket-retries",
+        severity=ERROR,
+        area=AREA,
+        find=_check_ticket_retries,
+        looks_at="timeout times retries of each ticket against its renewal.",
+        why="boothd(8) requires the retries to end before the next renewal.",
+    ),
+    Rule(
+        id="ticket-voters",
+        severity=ERROR,
+        area=AREA,
+        find=_check_ticket_voters,
+        looks_at="The number of sites and arbitrators.",
+        why="A ticket is granted by a majority.",
+    ),
+    Rule(
+        id="ticket-unknown",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_ticket_unknown,
+        looks_at="The tickets that constraints name against those of booth.",
+        why="A resource whose ticket nobody grants never starts.",
+    ),
+)

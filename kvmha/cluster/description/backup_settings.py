@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import backup_plan, units
 from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
 from kvmha.record import plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -44,7 +45,8 @@ def from_section(backup: Backup, guests: Sequence[Guest] = ()) -> BackupSettings
 
 def list_site_files(description: ClusterDescription) -> tuple[str, ...]:
     """Return the files with secrets that only the other site's repository needs."""
-    site, backup = description.site, description.backup
+    site = description.site
+    backup = description.backup
     if site is None or backup is None or not site.repository:
         return ()
     own = (backup.password_file, backup.environment_file)
@@ -54,6 +56,7 @@ def list_site_files(description: ClusterDescription) -> tuple[str, ...]:
 def _guest_settings(backup: Backup, own: GuestBackup) -> GuestBackupSettings:
     every = own.every or backup.every
     return GuestBackupSettings(
-        every_s=0 if every == backup_plan.NEVER else units.parse_duration(every), freeze=own.freeze,
+        every_s=0 if every == backup_plan.NEVER else units.parse_duration(every),
+        freeze=own.freeze,
         without=own.without,
-    )  # fmt: skip
+    )

@@ -10,6 +10,7 @@ import contextlib
 import errno
 import functools
 import re
+from typing import TYPE_CHECKING
 
 import yaml
 
@@ -26,7 +27,6 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, cib_names
 from kvmha.tools.pacemaker.cib import escaping, pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from typing import Any, TypeVar
@@ -89,10 +89,16 @@ def is_pair(description: ClusterDescription) -> bool:
 def fence_devices(description: ClusterDescription) -> tuple[PlacedDevice, ...]:
     """Return the nodes' own fence devices with their ids; that of sbd is not among them."""
     return tuple(
-        PlacedDevice(id=fence_device_id(node.name, number, device.name), node=node.name, level=device.level,
-                     agent=device.agent, options=device.options)
-        for node in description.nodes for number, device in enumerate(node.fencing)
-    )  # fmt: skip
+        PlacedDevice(
+            id=fence_device_id(node.name, number, device.name),
+            node=node.name,
+            level=device.level,
+            agent=device.agent,
+            options=device.options,
+        )
+        for node in description.nodes
+        for number, device in enumerate(node.fencing)
+    )
 
 
 def read(host: Host, path: str, *, is_applied: bool = False) -> ClusterDescription:
@@ -114,10 +120,14 @@ def parse_complete(
     Without ``replication.primary`` it has the form of this node's cluster, unless that is new or another one.
     """
     described = parse(
-        text, path, keeps_all=_keeps_all(host, text), needs_secrets=needs_secrets, is_applied=is_applied,
+        text,
+        path,
+        keeps_all=_keeps_all(host, text),
+        needs_secrets=needs_secrets,
+        is_applied=is_applied,
         find_definition=guest_sizes.DefinitionFinder(host, path),
         find_disks=functools.partial(pool_disks.query, host),
-    )  # fmt: skip
+    )
     live = _read_own_cib(host) if described.uses_drbd and described.replication.primary is None else None
     if live is None or live.properties.get("cluster-name", described.cluster) != described.cluster:
         return described
@@ -154,9 +164,16 @@ def read_text(host: Host, path: str) -> str:
 
 
 def parse(
-    text: str, source: str, *, keeps_all: bool = False, needs_secrets: bool = False, was_parsed: bool = False,
-    is_applied: bool = False, find_definition: FindDefinition | None = None, find_disks: FindDisks | None = None,
-) -> ClusterDescription:  # fmt: skip
+    text: str,
+    source: str,
+    *,
+    keeps_all: bool = False,
+    needs_secrets: bool = False,
+    was_parsed: bool = False,
+    is_applied: bool = False,
+    find_definition: FindDefinition | None = None,
+    find_disks: FindDisks | None = None,
+) -> ClusterDescription:
     """Parse a cluster.yaml; error messages call it ``source``. Raises DescriptionError.
 
     ``keeps_all`` says that the cluster's Pacemaker stores every text unchanged (kvmha.tools.pacemaker.cib.escaping);
@@ -207,9 +224,14 @@ def _compose_quickly(text: str) -> yaml.Node | None:
 
 
 def _read_nodes(
-    root: yaml.Node | None, source: str, reader: Reader, find_definition: FindDefinition | None,
-    find_disks: FindDisks | None, *, needs_secrets: bool,
-) -> ClusterDescription:  # fmt: skip
+    root: yaml.Node | None,
+    source: str,
+    reader: Reader,
+    find_definition: FindDefinition | None,
+    find_disks: FindDisks | None,
+    *,
+    needs_secrets: bool,
+) -> ClusterDescription:
     if root is None:
         names = ", ".join(field.name for field in CLUSTER if field.required)
         empty = Mistake(line=1, place="", message=f"empty (expected at least the fields {names})")
@@ -220,16 +242,19 @@ def _read_nodes(
         disks = list(find_disks(values["cluster"]))
         for place, problem in pool_resources.fill_in(values, disks):
             reader.report(place, problem)
-    for place, problem in guest_sizes.fill_in(values, find_definition, reader.is_given) if find_definition else ():
-        reader.report(place, problem)
+    if find_definition:
+        for place, problem in guest_sizes.fill_in(values, find_definition, reader.is_given):
+            reader.report(place, problem)
     pool_resources.keep_leaving(values, disks)
     for place, problem in validation.find_errors(values):
         reader.report(place, problem)
-    for place, problem in () if reader.is_applied else misleading_values.find_errors(values):
-        reader.report(place, problem)
-    for place, node in reader.secrets.items() if needs_secrets else ():
-        if node.value == HIDDEN:
-            reader.report(place, f"{HIDDEN} stands for a hidden password (write the real value)")
+    if not reader.is_applied:
+        for place, problem in misleading_values.find_errors(values):
+            reader.report(place, problem)
+    if needs_secrets:
+        for place, node in reader.secrets.items():
+            if node.value == HIDDEN:
+                reader.report(place, f"{HIDDEN} stands for a hidden password (write the real value)")
     if reader.mistakes:
         raise DescriptionError(source, reader.mistakes)
     _fill_in_timing(values)
@@ -242,7 +267,8 @@ def _fill_in_timing(values: dict[str, Any]) -> None:
 
     knet's times are always written down, because they do not follow a token that is changed while corosync runs.
     """
-    times, pair = values["timing"], len(values["nodes"]) == 2
+    times = values["timing"]
+    pair = len(values["nodes"]) == 2
     if times["token"] is None:
         times["token"] = TOKEN_MS_BY_SIZE[len(values["nodes"])]
     token = times["token"]

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker.cib.records import Alert, Colocation, FencingLevel, Location, Node, Order, Resource, Ticket
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from types import ModuleType
 
@@ -20,6 +21,11 @@ def creation_argvs(record: Record, tool: ModuleType, *parent: Resource | None) -
 
 
 CREATION_FUNCTIONS: dict[type[Record], str] = {
-    Location: "location", Colocation: "colocation", Order: "order", Ticket: "ticket", FencingLevel: "level",
-    Alert: "alert", Resource: "create",
-}  # fmt: skip
+    Location: "location",
+    Colocation: "colocation",
+    Order: "order",
+    Ticket: "ticket",
+    FencingLevel: "level",
+    Alert: "alert",
+    Resource: "create",
+}

@@ -5,10 +5,11 @@ Each function returns commands as argument lists, or None if this module has non
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker.cib.editor import OPERATION_ATTRIBUTES
 from kvmha.tools.pacemaker.crmsh import PROGRAM
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -72,9 +73,13 @@ def create(resource: Resource, parent: Resource | None = None) -> list[Argv]:
 
 
 def update(
-    resource: str, params: Mapping[str, str | None], meta: Mapping[str, str | None],
-    utilization: Mapping[str, str | None], *, is_fence_device: bool,
-) -> list[Argv]:  # fmt: skip
+    resource: str,
+    params: Mapping[str, str | None],
+    meta: Mapping[str, str | None],
+    utilization: Mapping[str, str | None],
+    *,
+    is_fence_device: bool,
+) -> list[Argv]:
     """Return the commands that change a resource."""
     argvs: list[Argv] = []
     for command, values in (("param", params), ("meta", meta), ("utilization", utilization)):
@@ -124,7 +129,8 @@ def location(constraint: Location) -> list[Argv] | None:
             attributes = getattr(expression, "attributes", None)
             if attributes is None or expression.kind != "expression":  # type: ignore[union-attr]
                 return None
-            operation, attribute = attributes.get("operation", ""), attributes.get("attribute", "")
+            operation = attributes.get("operation", "")
+            attribute = attributes.get("attribute", "")
             unary = operation in ("defined", "not_defined")
             text = (operation, attribute) if unary else (attribute, operation, attributes.get("value", ""))
             arguments += ([rule.join] if number else []) + list(text)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 import yaml
 
@@ -11,7 +12,6 @@ from kvmha.cluster.description.fields import CLUSTER
 from kvmha.cluster.description.yaml_reader import Reader
 from kvmha.policy.secret_names import HIDDEN, is_secret
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -27,18 +27,23 @@ def hide_secrets(text: str) -> str:
     reader = Reader(keeps_all=True, is_applied=True)
     reader.group(yaml.compose(text, Loader=yaml.SafeLoader), CLUSTER, "")
     secrets = {(node.start_mark.index, node.end_mark.index) for node in reader.secrets.values()}
-    parts, end, line, secret_line = [], 0, 0, -1
+    parts = []
+    end = 0
+    line = 0
+    secret_line = -1
     for token in yaml.scan(text, Loader=yaml.SafeLoader):
         if not isinstance(token, yaml.ScalarToken):
             continue
-        start, next_end = token.start_mark.index, token.end_mark.index
+        start = token.start_mark.index
+        next_end = token.end_mark.index
         is_hidden = any(first <= start and next_end <= last for first, last in secrets)
         # A comment beside a password is often about the one before.
         parts.append(_hide_in_comments(text[end:start], is_hidden=is_hidden or line == secret_line))
         value = text[start:next_end]
         # The end of a block of text includes its last line break.
         parts.append(HIDDEN + value[len(value.rstrip()) :] if is_hidden else value)
-        end, line = next_end, token.end_mark.line
+        end = next_end
+        line = token.end_mark.line
         secret_line = line if is_hidden else secret_line
     return "".join((*parts, _hide_in_comments(text[end:], is_hidden=line == secret_line)))
 
@@ -58,7 +63,8 @@ def _hide_in_comments(text: str, *, is_hidden: bool) -> str:
         if is_hidden and comment.strip():
             comment = f" {HIDDEN}"
         elif end is not None:
-            comment, is_hidden = comment[:end] + (HIDDEN if comment[end:] else ""), True
+            comment = comment[:end] + (HIDDEN if comment[end:] else "")
+            is_hidden = True
         lines.append(code + sign + comment + line[len(line.rstrip(LINE_BREAKS)) :])
     return "".join(lines)
 
@@ -93,7 +99,8 @@ def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Map
             path: list[str | int] = ["guests", number, *place.split(".")]
             text = yaml_editor.set_value(text, path, value) if value else yaml_editor.remove_field(text, path)
         return text
-    guests, entry = yaml_editor.find_node(text, ("guests",)), format_guest(name, fields)
+    guests = yaml_editor.find_node(text, ("guests",))
+    entry = format_guest(name, fields)
     if guests is None:
         return f"{text.rstrip()}\nguests:\n  - {entry}\n"
     if not described:
@@ -120,10 +127,12 @@ def remove_guest(text: str, name: str) -> str:
     guests = yaml_editor.find_node(text, ("guests",))
     assert guests is not None, "nothing above the guest is shared"
     entries = guests.value
-    start, end = entries[number].start_mark.index, yaml_editor.find_end(entries[number])
+    start = entries[number].start_mark.index
+    end = yaml_editor.find_end(entries[number])
     if not guests.flow_style:
         # With its dash, up to the end of its last line.
-        start, end = text.rindex("\n", 0, text.rindex("-", 0, start)), (text + "\n").index("\n", end)
+        start = text.rindex("\n", 0, text.rindex("-", 0, start))
+        end = (text + "\n").index("\n", end)
     elif number + 1 < len(entries):
         end = entries[number + 1].start_mark.index
     elif number:
@@ -148,7 +157,8 @@ def rename_guest(text: str, old: str, new: str) -> str:
 
 def list_lost_guests(before: str, after: str, wanted: set[str]) -> dict[str, dict[str, str]]:
     """Return the guests that only the first text has, and with a wanted field; as ``set_guest_fields`` takes them."""
-    by_name, described = dict[str, dict[str, str]](), _read_guests(after)
+    by_name = dict[str, dict[str, str]]()
+    described = _read_guests(after)
     for number, (name, guest) in enumerate(_read_guests(before).items()):
         if name in described or not wanted & guest.keys():
             continue

@@ -6,6 +6,7 @@ import contextlib
 import functools
 import os
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, CommandFailed, CommandTimeout
@@ -15,7 +16,6 @@ from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.pacemaker import guest_definitions
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
     from typing import Any
@@ -158,7 +158,8 @@ def _parse_sizes(xml: str, drbd: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
 
 def drbd_resource(path: str, resources: Iterable[tuple[int, str]]) -> str:
     """Return which of the DRBD resources, given by device number and name, a path means; empty if it means none."""
-    by_name, by_number = DRBD_NAME.fullmatch(path), DRBD_DEVICE.fullmatch(path)
+    by_name = DRBD_NAME.fullmatch(path)
+    by_number = DRBD_DEVICE.fullmatch(path)
     for number, name in resources:
         if (by_name and name == by_name[1]) or (by_number and number == int(by_number[1])):
             return name

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import parsers
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.pools import list_ports
 from kvmha.policy.shutdown import split_ups
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription, Node
 

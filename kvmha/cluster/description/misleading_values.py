@@ -5,7 +5,8 @@ Earlier releases took them, so only a text that is yet to be applied is refused 
 
 from __future__ import annotations
 
-TYPE_CHECKING = False
+from typing import TYPE_CHECKING
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
@@ -41,11 +42,16 @@ def _site_host_errors(values: dict[str, Any]) -> Errors:
     """n1.lyon.example is another host than n1; a name without a domain is looked up in this site's."""
     own = {
         word.lower(): node["name"]
-        for _place, node in _list_groups(values, "nodes") if node.get("name")
-        for word in (node["name"], node["name"].partition(".")[0], *node.get("addresses", ()),
-                     node.get("migration_address"))
+        for _place, node in _list_groups(values, "nodes")
+        if node.get("name")
+        for word in (
+            node["name"],
+            node["name"].partition(".")[0],
+            *node.get("addresses", ()),
+            node.get("migration_address"),
+        )
         if word
-    }  # fmt: skip
+    }
     for number, host in enumerate((values.get("site") or {}).get("hosts") or ()):
         if host and host.lower() in own:
             expected = "a host of the other site, by its address if it has the same name"

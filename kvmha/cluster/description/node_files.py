@@ -6,13 +6,13 @@ node.sh is generated from this table.
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
 from kvmha.cluster.description.host_network import is_ups_server
 from kvmha.record import Record
 from kvmha.tools import nut
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
@@ -86,19 +86,28 @@ def list_drbd_files(description: ClusterDescription) -> Iterator[NodeFile]:
     for disk in description.drbd:
         name = f"{disk.name}.res"
         variables = {"disk": disk, "hosts": _drbd_hosts(disk, description)}
-        yield _same_named_file(f"drbd/{name}", f"/etc/drbd.d/{name}", template="drbd/resource.res", words=variables,
-                    after=(("adjust", disk.name),))  # fmt: skip
+        yield _same_named_file(
+            f"drbd/{name}",
+            f"/etc/drbd.d/{name}",
+            template="drbd/resource.res",
+            words=variables,
+            after=(("adjust", disk.name),),
+        )
 
 
 def _drbd_hosts(disk: DrbdResource, description: ClusterDescription) -> list[dict[str, Any]]:
     """Return the hosts of a DRBD resource; a node's DRBD id is its position in cluster.yaml, and never changes."""
     copies = disk.nodes or tuple(node.name for node in description.nodes if node.name not in disk.diskless)
     return [
-        {"name": node.name, "id": number, "address": node.addresses[description.replication.link],
-         "diskless": node.name in disk.diskless}
+        {
+            "name": node.name,
+            "id": number,
+            "address": node.addresses[description.replication.link],
+            "diskless": node.name in disk.diskless,
+        }
         for number, node in enumerate(description.nodes)
         if node.name in copies or node.name in disk.diskless
-    ]  # fmt: skip
+    ]
 
 
 def _sbd_files(description: ClusterDescription) -> Iterator[NodeFile]:
@@ -108,9 +117,14 @@ def _sbd_files(description: ClusterDescription) -> Iterator[NodeFile]:
     wait = sbd_delay_start_s(description, sbd)
     variables = {"delay_start": wait if sbd.delay_start else "no"}
     for folder in ("/etc/default", "/etc/sysconfig"):
-        yield _same_named_file("sbd/sbd", f"{folder}/sbd", words=variables, condition=f"[ -d {folder} ]",
-                    after=(("report_running_sbd",),),
-                    why="Debian and its kin have the settings of services there, others elsewhere.")  # fmt: skip
+        yield _same_named_file(
+            "sbd/sbd",
+            f"{folder}/sbd",
+            words=variables,
+            condition=f"[ -d {folder} ]",
+            after=(("report_running_sbd",),),
+            why="Debian and its kin have the settings of services there, others elsewhere.",
+        )
     yield _same_named_file("sbd/system.conf", f"{SYSTEMD}/system.conf.d/kvmha-watchdog.conf")
     if sbd.delay_start:
         # sbd(8): the unit's TimeoutStartSec has to be longer than the delay.
@@ -137,33 +151,54 @@ def _network_files(description: ClusterDescription) -> Iterator[NodeFile]:
 
 def _time_files(description: ClusterDescription) -> Iterator[NodeFile]:
     for node in description.nodes:
-        yield _same_named_file(f"chrony/{node.name}.conf", "/etc/chrony/conf.d/kvmha.conf",
-                    template="chrony/kvmha.conf", words={"node": node}, node=node.name,
-                    condition=f"is_here {node.name}", then="use_chrony_conf")  # fmt: skip
+        yield _same_named_file(
+            f"chrony/{node.name}.conf",
+            "/etc/chrony/conf.d/kvmha.conf",
+            template="chrony/kvmha.conf",
+            words={"node": node},
+            node=node.name,
+            condition=f"is_here {node.name}",
+            then="use_chrony_conf",
+        )
 
 
 def _system_files(description: ClusterDescription) -> Iterator[NodeFile]:
     yield _same_named_file("systemd/logind.conf", f"{SYSTEMD}/logind.conf.d/kvmha.conf", after=(("reload_logind",),))
     place = "system/pacemaker.service.d/kvmha.conf"
-    yield _same_named_file("systemd/pacemaker.conf", f"{SYSTEMD}/{place}", after=(RELOAD_UNITS,),
-                condition=f"[ ! -e /usr/lib/systemd/{place} ] && [ ! -e /lib/systemd/{place} ]",
-                why="At a node's shutdown guests leave before libvirt does. The package kvmha brings it.")  # fmt: skip
-    yield _same_named_file("logrotate/kvmha", "/etc/logrotate.d/kvmha",
-                condition="! grep -qrE --exclude=kvmha '/var/log/(corosync|pacemaker)/' /etc/logrotate.d",
-                why="Two rules for one log would be an error; most packages bring theirs.")  # fmt: skip
+    yield _same_named_file(
+        "systemd/pacemaker.conf",
+        f"{SYSTEMD}/{place}",
+        after=(RELOAD_UNITS,),
+        condition=f"[ ! -e /usr/lib/systemd/{place} ] && [ ! -e /lib/systemd/{place} ]",
+        why="At a node's shutdown guests leave before libvirt does. The package kvmha brings it.",
+    )
+    yield _same_named_file(
+        "logrotate/kvmha",
+        "/etc/logrotate.d/kvmha",
+        condition="! grep -qrE --exclude=kvmha '/var/log/(corosync|pacemaker)/' /etc/logrotate.d",
+        why="Two rules for one log would be an error; most packages bring theirs.",
+    )
 
 
 def _ups_files(description: ClusterDescription) -> Iterator[NodeFile]:
     login = description.power.login if description.power else {}
     # upsmon wants both words, and reads a UPS also after its server has refused them.
     login = {"user": "none", "password": "none", **login}
-    for node in description.nodes if description.power else ():
-        ups = description.ups_by_node[node.name]
-        words = {"node": node, "ups": ups, "role": "primary" if is_ups_server(node, ups) else "secondary", **login}
-        for folder in nut.FOLDERS:
-            yield _same_named_file(f"nut/{node.name}.conf", f"{folder}/upsmon.conf", template="nut/upsmon.conf",
-                        mode=0o600, words=words, node=node.name, condition=f"is_here {node.name} && [ -d {folder} ]",
-                        then=f"use_upsmon_conf {folder}")  # fmt: skip
+    if description.power:
+        for node in description.nodes:
+            ups = description.ups_by_node[node.name]
+            words = {"node": node, "ups": ups, "role": "primary" if is_ups_server(node, ups) else "secondary", **login}
+            for folder in nut.FOLDERS:
+                yield _same_named_file(
+                    f"nut/{node.name}.conf",
+                    f"{folder}/upsmon.conf",
+                    template="nut/upsmon.conf",
+                    mode=0o600,
+                    words=words,
+                    node=node.name,
+                    condition=f"is_here {node.name} && [ -d {folder} ]",
+                    then=f"use_upsmon_conf {folder}",
+                )
 
 
 def _service_files(description: ClusterDescription) -> Iterator[NodeFile]:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import server_rooms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription, Node
 
@@ -14,7 +15,8 @@ NO_OFFER = "none"
 
 def node_attributes(node: Node, description: ClusterDescription) -> dict[str, str]:
     """Return what a node offers to guests, and its server room, as attributes that placement reads."""
-    huge_pages, device = description.hosts.hugepages, description.quorum.device
+    huge_pages = description.hosts.hugepages
+    device = description.quorum.device
     rooms = {server_rooms.ATTRIBUTE: node.room, server_rooms.DEVICE_ATTRIBUTE: device.room if device else None}
     offered = {
         "has-networks": node.networks,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy import backup_plan, normalize, time_window, units
 from kvmha.tools.network import service_probe
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -215,7 +215,8 @@ def memory(least: int, most: int) -> Callable[[str], int]:
 
 def duration(least: str, most: str) -> Callable[[str], str]:
     """Return a parser that accepts a time with its unit in this range, and returns it as it was written."""
-    least_s, most_s = units.parse_duration(least), units.parse_duration(most)
+    least_s = units.parse_duration(least)
+    most_s = units.parse_duration(most)
 
     def parse(text: str) -> str:
         if not least_s <= units.parse_duration(text) <= most_s:

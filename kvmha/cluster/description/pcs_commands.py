@@ -5,10 +5,11 @@ Each function returns commands as argument lists, or None if pcs has none.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker.cib.values import parse_interval_ms
 from kvmha.tools.pacemaker.pcs import PROGRAM, Argv, totem_argv
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -86,9 +87,13 @@ def create(resource: Resource, parent: Resource | None = None) -> list[Argv]:
 
 
 def update(
-    resource: str, params: Mapping[str, str | None], meta: Mapping[str, str | None],
-    utilization: Mapping[str, str | None], *, is_fence_device: bool,
-) -> list[Argv] | None:  # fmt: skip
+    resource: str,
+    params: Mapping[str, str | None],
+    meta: Mapping[str, str | None],
+    utilization: Mapping[str, str | None],
+    *,
+    is_fence_device: bool,
+) -> list[Argv] | None:
     """Return the commands that change a resource; None for the utilization of a fence device (refused by pcs 0.12)."""
     argvs: list[Argv] = []
     kind = _kind(is_fence_device)
@@ -156,7 +161,8 @@ def location(constraint: Location) -> list[Argv] | None:
             attributes = getattr(expression, "attributes", None)
             if attributes is None or expression.kind != "expression":  # type: ignore[union-attr]
                 return None
-            operation, attribute = attributes.get("operation", ""), attributes.get("attribute", "")
+            operation = attributes.get("operation", "")
+            attribute = attributes.get("attribute", "")
             unary = operation in ("defined", "not_defined")
             text = (operation, attribute) if unary else (attribute, operation, attributes.get("value", ""))
             arguments += (["and"] if number else []) + list(text)
@@ -211,8 +217,11 @@ def order(constraint: Order) -> list[Argv] | None:
 
 def _set(group: ResourceSet) -> Sequence[str]:
     options = {
-        "action": group.action, "role": group.role, "sequential": group.sequential, "require-all": group.require_all,
-    }  # fmt: skip
+        "action": group.action,
+        "role": group.role,
+        "sequential": group.sequential,
+        "require-all": group.require_all,
+    }
     return ("set", *group.resources, *_pairs(_given(options)))
 
 

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description.fields import DrbdResource
 from kvmha.policy.pools import MADE, READY
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
     from typing import Any
@@ -30,9 +31,15 @@ def metadata_volume(disk: PoolDisk) -> str:
 def drbd_resource(disk: PoolDisk) -> DrbdResource:
     """Return a disk of a DRBD pool as cluster.yaml would describe it."""
     return DrbdResource(
-        name=disk.name, minor=disk.minor, port=disk.port, nodes=disk.nodes, diskless=disk.diskless, options={},
-        disk=f"/dev/{data_volume(disk)}", metadata=f"/dev/{metadata_volume(disk)}",
-    )  # fmt: skip
+        name=disk.name,
+        minor=disk.minor,
+        port=disk.port,
+        nodes=disk.nodes,
+        diskless=disk.diskless,
+        options={},
+        disk=f"/dev/{data_volume(disk)}",
+        metadata=f"/dev/{metadata_volume(disk)}",
+    )
 
 
 def list_resources(disks: Iterable[PoolDisk]) -> list[DrbdResource]:

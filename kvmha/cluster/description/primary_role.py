@@ -5,15 +5,17 @@ A cluster keeps its form until it is converted: the nodes of an earlier release 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_primary_id
 from kvmha.tools.pacemaker.cib import applied_digests, is_true, own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.tools.pacemaker.cib import Cib, Element, Resource
 
-GUEST, RESOURCE = "guest", "resource"
+GUEST = "guest"
+RESOURCE = "resource"
 
 PARAMETER = "drbd_resources"
 """The parameter of a guest that names the disks which it holds."""
@@ -21,7 +23,8 @@ PARAMETER = "drbd_resources"
 PROPERTY = "kvmha-drbd-primary"
 """The property, and the id of its block, that tells the form GUEST while the cluster has no disk."""
 
-REPLICA_AGENT, PRIMARY_AGENT = "ocf:kvmha:DRBD", "ocf:kvmha:DRBDPrimary"
+REPLICA_AGENT = "ocf:kvmha:DRBD"
+PRIMARY_AGENT = "ocf:kvmha:DRBDPrimary"
 
 
 def list_named(guest: Resource) -> list[str]:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 import shlex
 import textwrap
+from typing import TYPE_CHECKING
 
 import markupsafe
 
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import Expression
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Any

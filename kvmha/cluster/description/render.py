@@ -10,6 +10,7 @@ import functools
 import os
 import re
 from collections import Counter
+from typing import TYPE_CHECKING
 
 import jinja2
 
@@ -26,7 +27,6 @@ from kvmha.policy.timing import HOLD_MS
 from kvmha.tools.pacemaker import first_cib
 from kvmha.tools.pacemaker.cib import Resource
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.configuration.parts import Configuration
     from kvmha.cluster.description.fields import ClusterDescription
@@ -167,10 +167,18 @@ def _template_variables(description: ClusterDescription) -> dict[str, object]:
     """Return the variables of the templates: the fields of cluster.yaml, and what follows from them."""
     members, tcp_ports, udp_ports = firewall_ports(description)
     timing = description.timing
-    knet = (("ping_interval", timing.knet_ping_interval), ("ping_timeout", timing.knet_ping_timeout),
-            ("pong_count", timing.knet_pong_count))  # fmt: skip
-    totem = (("token", timing.token), ("token_coefficient", 0), ("consensus", timing.consensus), ("join", timing.join),
-             ("hold", HOLD_MS))  # fmt: skip
+    knet = (
+        ("ping_interval", timing.knet_ping_interval),
+        ("ping_timeout", timing.knet_ping_timeout),
+        ("pong_count", timing.knet_pong_count),
+    )
+    totem = (
+        ("token", timing.token),
+        ("token_coefficient", 0),
+        ("consensus", timing.consensus),
+        ("join", timing.join),
+        ("hold", HOLD_MS),
+    )
     wait = description.quorum.wait_for_all
     configured = configuration.build_configuration(description)
     resources = [part.primitive for part in configured.parts]

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import parsers
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
@@ -48,7 +49,8 @@ def find_machine_errors(values: dict[str, Any]) -> Errors:
 
 
 def _common_errors(values: dict[str, Any], own_name: str | None) -> Errors:
-    site, backup = values["site"], values.get("backup", {})
+    site = values["site"]
+    backup = values.get("backup", {})
     roles = [name for name in ("of", "standby") if site.get(name, "") is not None]
     if len(roles) != 1:
         problem = "has both site.of and site.standby" if roles else "has neither site.of nor site.standby"
@@ -60,16 +62,18 @@ def _common_errors(values: dict[str, Any], own_name: str | None) -> Errors:
     if backup is None:
         yield "site", "needs the section backup (each site keeps the backups in a repository of its own)"
     # This site writes to both, and removes old backups there.
-    for name in ("repository", "offsite") if backup and site.get("repository") else ():
-        if site["repository"].rstrip("/") == (backup.get(name) or "").rstrip("/"):
-            yield "site.repository", f"the same as backup.{name} (expected that of the other site)"
+    if backup and site.get("repository"):
+        for name in ("repository", "offsite"):
+            if site["repository"].rstrip("/") == (backup.get(name) or "").rstrip("/"):
+                yield "site.repository", f"the same as backup.{name} (expected that of the other site)"
     if role == "of" and site.get("repository", "") is None:
         yield "site", "repository is missing (expected the other site's backup.repository)"
     if role == "standby" and site.get("hosts") == ():
         yield "site", "hosts is missing (expected the hosts of the standby site)"
-    for name in OF_STANDBY if role == "standby" else ():
-        if site.get(name):
-            yield f"site.{name}", "only for the standby site (leave it out)"
+    if role == "standby":
+        for name in OF_STANDBY:
+            if site.get(name):
+                yield f"site.{name}", "only for the standby site (leave it out)"
     for name, parse, expected in (
         ("networks", parsers.interface, "the name of a bridge"),
         ("services", parsers.probe, "a probe, such as tcp://192.0.2.7:443"),

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import cluster_yaml, parsers, site_validation
 from kvmha.cluster.description.fields import CLUSTER
 from kvmha.cluster.description.fields.site import CLUSTER_NAME
 from kvmha.cluster.description.yaml_reader import Field, Mistake, Reader, build_record
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import yaml
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import json
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import cluster_yaml, description_text
 from kvmha.errors import UserError
@@ -17,7 +18,6 @@ from kvmha.remedy import advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from typing import Any
@@ -56,7 +56,8 @@ def read_text(live: cib.Cib) -> str | None:
         return None
     try:
         content = json.loads(zlib.decompress(base64.b64decode(packed, validate=True)))
-        is_newer, text = content["format"] > FORMAT, str(content["text"])
+        is_newer = content["format"] > FORMAT
+        text = str(content["text"])
     except (ValueError, KeyError, TypeError, zlib.error):
         raise UserError(
             f"{SOURCE}: damaged in the cluster's configuration",

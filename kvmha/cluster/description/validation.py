@@ -6,6 +6,7 @@ The values are those of the reader, as dicts: a field that is not valid by itsel
 from __future__ import annotations
 
 import ipaddress
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import pool_validation, site_validation
 from kvmha.cluster.description.fields import power
@@ -21,7 +22,6 @@ from kvmha.policy.formats import format_count
 from kvmha.policy.network_links import normalize_address, split_zone
 from kvmha.policy.start_order import find_circle
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from typing import Any
@@ -41,8 +41,9 @@ PLACED = ("guests", "floating_ips")
 
 def find_errors(values: Values) -> Errors:
     """Yield place and message of every contradiction."""
-    for rule in RULES if values else ():
-        yield from rule(values)
+    if values:
+        for rule in RULES:
+            yield from rule(values)
 
 
 # ---------------------------------------------------------- reading what is there
@@ -116,7 +117,8 @@ def _incomplete_field_errors(values: Values) -> Errors:
     for field in ("migration_address", "memory", "vcpu", "networks", "devices", "storage", "cpu", "room"):
         is_given = [node.get(field) is not None for node in nodes if field in node]
         if any(is_given) and not all(is_given):
-            place, other = f"nodes[{is_given.index(False)}]", f"nodes[{is_given.index(True)}]"
+            place = f"nodes[{is_given.index(False)}]"
+            other = f"nodes[{is_given.index(True)}]"
             yield place, f"{field} is missing (expected on all nodes as on {other}, or on none)"
 
 
@@ -133,7 +135,8 @@ def _missing_fencing_errors(values: Values) -> Errors:
 def _sbd_errors(values: Values) -> Errors:
     """A poison pill has its time; a watchdog alone needs a majority that one node of a pair never has."""
     sbd = _group(values, "sbd")
-    watchdog, devices = sbd.get("watchdog_timeout"), sbd.get("devices")
+    watchdog = sbd.get("watchdog_timeout")
+    devices = sbd.get("devices")
     if len(devices or ()) == 2 or len(devices or ()) > 3:
         message = f"{len(devices or ())} devices (expected none, 1 or 3: with 2, both must work)"
         yield "sbd.devices", message
@@ -151,7 +154,8 @@ def _sbd_errors(values: Values) -> Errors:
 
 def _quorum_errors(values: Values) -> Errors:
     """A quorum device lies outside, and gives its votes by an algorithm that suits the number of nodes."""
-    quorum, nodes = _group(values, "quorum"), values.get("nodes") or ()
+    quorum = _group(values, "quorum")
+    nodes = values.get("nodes") or ()
     device = _group(quorum, "device")
     if device.get("algorithm") == "ffsplit" and len(nodes) == 3:
         yield "quorum.device.algorithm", "ffsplit needs an even number of nodes (expected lms with 3 nodes)"
@@ -168,21 +172,25 @@ def _quorum_errors(values: Values) -> Errors:
     if quorum.get("wait_for_all") is False and quorum.get("device", {}) is None and len(nodes) == 2:
         message = "no, in a pair without a quorum device: a node that boots alone would fence the other (expected yes)"
         yield "quorum.wait_for_all", message
-    timeout, sync = device.get("timeout"), device.get("sync_timeout")
+    timeout = device.get("timeout")
+    sync = device.get("sync_timeout")
     if timeout is not None and sync is not None and sync < timeout:
         yield "quorum.device.sync_timeout", f"too short: {sync} (expected at least timeout, {timeout})"
 
 
 def _timing_errors(values: Values) -> Errors:
     """Corosync refuses a consensus below join; among three it is longer than the token (corosync.conf(5))."""
-    timing, network = _group(values, "timing"), _group(values, "network")
-    token, consensus = timing.get("token"), timing.get("consensus")
+    timing = _group(values, "timing")
+    network = _group(values, "network")
+    token = timing.get("token")
+    consensus = timing.get("consensus")
     join = timing.get("join") or DEFAULT_JOIN_MS
     if consensus is not None and consensus <= join:
         yield "timing.consensus", f"too short: {consensus} (expected more than join, {join})"
     elif consensus is not None and token is not None and consensus <= token and len(values.get("nodes") or ()) > 2:
         yield "timing.consensus", f"too short: {consensus} (expected more than the token, {token}, with 3 nodes)"
-    interval, timeout = timing.get("knet_ping_interval"), timing.get("knet_ping_timeout")
+    interval = timing.get("knet_ping_interval")
+    timeout = timing.get("knet_ping_timeout")
     if interval is not None and timeout is not None and timeout < interval:
         yield "timing.knet_ping_timeout", f"too short: {timeout} (expected at least knet_ping_interval, {interval})"
     if network.get("crypto_hash") == "none" and network.get("crypto_cipher") not in (None, "none"):
@@ -286,17 +294,26 @@ def _reference_errors(values: Values) -> Errors:
     tickets = _names(_group(values, "booth"), "tickets")
     for kind in PLACED:
         for place, item in _groups(values, kind):
-            for field, existing, noun in (("prefers", nodes, "node"), ("follows", guests, "guest"),
-                                          ("ticket", tickets, "ticket")):  # fmt: skip
+            for field, existing, noun in (
+                ("prefers", nodes, "node"),
+                ("follows", guests, "guest"),
+                ("ticket", tickets, "ticket"),
+            ):
                 value = item.get(field)
                 if value is not None and value not in existing:
                     yield f"{place}.{field}", _unknown(value, noun, existing)
-    lists = [("guests", "nodes", nodes, "node"), ("guests", "apart_from", guests, "guest"),
-             ("guests", "never_with", guests, "guest"), ("guests", "after", guests, "guest"),
-             ("guests", "disks", disks, "DRBD resource"),
-             ("floating_ips", "nodes", nodes, "node"), ("drbd", "nodes", nodes, "node"),
-             ("drbd", "diskless", nodes, "node"), ("pools", "nodes", nodes, "node"),
-             ("pools", "diskless", nodes, "node")]  # fmt: skip
+    lists = [
+        ("guests", "nodes", nodes, "node"),
+        ("guests", "apart_from", guests, "guest"),
+        ("guests", "never_with", guests, "guest"),
+        ("guests", "after", guests, "guest"),
+        ("guests", "disks", disks, "DRBD resource"),
+        ("floating_ips", "nodes", nodes, "node"),
+        ("drbd", "nodes", nodes, "node"),
+        ("drbd", "diskless", nodes, "node"),
+        ("pools", "nodes", nodes, "node"),
+        ("pools", "diskless", nodes, "node"),
+    ]
     for kind, field, existing, noun in lists:
         for place, item in _groups(values, kind):
             for number, value in _entries(item, field):
@@ -308,7 +325,8 @@ def _placement_errors(values: Values) -> Errors:
     """A resource prefers a node that it may run on, or follows a guest; a guest is kept apart from other guests."""
     for kind in PLACED:
         for place, item in _groups(values, kind):
-            prefers, allowed = item.get("prefers"), item.get("nodes") or ()
+            prefers = item.get("prefers")
+            allowed = item.get("nodes") or ()
             if prefers is not None and item.get("follows") is not None:
                 yield f"{place}.follows", "given together with prefers (expected only one of the two)"
             if prefers is not None and allowed and prefers not in allowed:
@@ -329,7 +347,8 @@ def _drbd_errors(values: Values) -> Errors:
     """A DRBD resource has replicas as its version can connect them."""
     replication = _group(values, "replication")
     links = [len(node["addresses"]) for node in values.get("nodes") or () if node.get("addresses")]
-    version, link = replication.get("version"), replication.get("link")
+    version = replication.get("version")
+    link = replication.get("link")
     pools = [(place, pool) for place, pool in _groups(values, "pools") if pool.get("drbd")]
     if (values.get("drbd") or pools) and links and link is not None and link >= min(links):
         yield "replication.link", f"no such link: {link} (expected a number from 0 to {min(links) - 1})"
@@ -374,14 +393,17 @@ def _guest_errors(values: Values) -> Errors:
                 yield f"{place}.{field}", f"too large for every node: {wanted} (expected at most {max(sizes)}{unit})"
     for place, guest in _groups(values, "guests"):
         for field, option in (
-            ("downtime_limit", "migration_downtime"), ("service", "monitor_scripts"), ("service", "service_probe"),
+            ("downtime_limit", "migration_downtime"),
+            ("service", "monitor_scripts"),
+            ("service", "service_probe"),
             ("on_shutdown", "on_shutdown"),
-        ):  # fmt: skip
+        ):
             if guest.get(field) is not None and option in (guest.get("options") or {}):
                 yield f"{place}.options.{option}", f"already given by the guest's field {field} (leave it out)"
         if guest.get("config") and guest.get("definition"):
             yield f"{place}.definition", "given together with config (expected only one of the two)"
-        limit, boot = guest.get("recovery_limit"), guest.get("boot_time")
+        limit = guest.get("recovery_limit")
+        boot = guest.get("boot_time")
         if limit is not None and boot is not None and limit <= boot:
             yield f"{place}.recovery_limit", f"too short: {limit} (expected more than boot_time, {boot})"
 
@@ -389,7 +411,8 @@ def _guest_errors(values: Values) -> Errors:
 def _booth_errors(values: Values) -> Errors:
     """Sites and arbitrators can form a majority, and this cluster is one of the sites."""
     booth = _group(values, "booth")
-    sites, here = _names(booth, "sites"), booth.get("here")
+    sites = _names(booth, "sites")
+    here = booth.get("here")
     if here is not None and "sites" in booth and here not in sites:
         yield "booth.here", _unknown(here, "site", sites)
     if "sites" in booth and len(booth["sites"]) < 2:
@@ -422,8 +445,23 @@ def _backup_errors(values: Values) -> Errors:
 
 
 RULES = (
-    _node_errors, _incomplete_field_errors, _missing_fencing_errors, _sbd_errors, _quorum_errors, _timing_errors,
-    _address_errors, _name_errors, _drbd_identity_errors, pool_validation.find_errors,
-    _reference_errors, _placement_errors, _drbd_errors, _disk_errors, _guest_errors,
-    _booth_errors, _backup_errors, site_validation.find_errors, power.find_errors,
-)  # fmt: skip
+    _node_errors,
+    _incomplete_field_errors,
+    _missing_fencing_errors,
+    _sbd_errors,
+    _quorum_errors,
+    _timing_errors,
+    _address_errors,
+    _name_errors,
+    _drbd_identity_errors,
+    pool_validation.find_errors,
+    _reference_errors,
+    _placement_errors,
+    _drbd_errors,
+    _disk_errors,
+    _guest_errors,
+    _booth_errors,
+    _backup_errors,
+    site_validation.find_errors,
+    power.find_errors,
+)

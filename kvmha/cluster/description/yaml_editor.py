@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import json
 import re
+from typing import TYPE_CHECKING
 
 import yaml
 
 from kvmha.cluster.description.yaml_reader import MERGE, NULL
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
     from typing import Any, Union
@@ -71,7 +71,8 @@ def remove_field(text: str, place: Place) -> str:
     """Return a document without a field."""
     text = unshare(text, place)
     way = _walk(yaml.compose(text, Loader=_Loader), place[:-1])
-    group, name = way[-1], str(place[-1])
+    group = way[-1]
+    name = str(place[-1])
     if len(way) < len(place) or name not in _fields(group):
         return text
     keys = [key for key, _value in group.value]
@@ -142,10 +143,11 @@ def _walk(root: yaml.Node, place: Place) -> list[yaml.Node]:
 
 
 def _descendants(node: yaml.Node) -> Iterator[yaml.Node]:
-    for child in node.value if isinstance(node, yaml.CollectionNode) else ():
-        for inner in child if isinstance(child, tuple) else (child,):
-            yield inner
-            yield from _descendants(inner)
+    if isinstance(node, yaml.CollectionNode):
+        for child in node.value:
+            for inner in child if isinstance(child, tuple) else (child,):
+                yield inner
+                yield from _descendants(inner)
 
 
 def _fields(node: yaml.Node) -> dict[str, yaml.Node]:

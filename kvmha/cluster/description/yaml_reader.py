@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import difflib
 import re
+from typing import TYPE_CHECKING
 
 import yaml
 
@@ -16,12 +17,12 @@ from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_logins, i
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import escaping
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
-BOOL, NULL = "tag:yaml.org,2002:bool", "tag:yaml.org,2002:null"
+BOOL = "tag:yaml.org,2002:bool"
+NULL = "tag:yaml.org,2002:null"
 MERGE = "tag:yaml.org,2002:merge"
 """The key <<, which merges the fields of other groups (yaml.org/type/merge.html)."""
 
@@ -122,7 +123,8 @@ class Reader:
         self.mistakes: list[Mistake] = []
         self.secrets: dict[str, yaml.ScalarNode] = {}
         """The secret options that were read, by place."""
-        self._keeps_all, self.is_applied = keeps_all, is_applied
+        self._keeps_all = keeps_all
+        self.is_applied = is_applied
         self._lines: dict[str, int] = {}
         self._single_groups: list[str] = []
         self._taken_over: dict[tuple[int, str], dict[str, yaml.Node]] = {}

@@ -2,42 +2,74 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.failover_timeline import Moment
 from kvmha.record import MESSAGE_AS_SAID, Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
 BEGINS = "begins"
 """The last word of a drill's first line in the journal. Nodes of other versions write it too: it never changes."""
 
-NODE, GUEST, CLUSTER = "NODE", "GUEST", "CLUSTER"
-"""What a drill is aimed at."""
+# What a drill is aimed at.
+NODE = "NODE"
+GUEST = "GUEST"
+CLUSTER = "CLUSTER"
 
-FENCED, UNDISTURBED, RESTARTED, MOVED = "fenced", "undisturbed", "restarted", "moved"
-LEFT, PARTED, ENDURED, KEPT, SURVIVED = "left", "parted", "endured", "kept", "survived"
-"""What a drill should lead to: the node is fenced and its guests run elsewhere; nobody notices; the guest restarts;
-guests move and return; nodes go and come back in good order; nobody has quorum until it is over; nobody notices, or the
-node is fenced; the guest keeps running, or restarts; guests keep running, where they are or after a migration."""
+FENCED = "fenced"
+UNDISTURBED = "undisturbed"
+RESTARTED = "restarted"
+MOVED = "moved"
+# What a drill should lead to: the node is fenced and its guests run elsewhere; nobody notices; the guest restarts;
+# guests move and return; nodes go and come back in good order; nobody has quorum until it is over; nobody notices, or
+# the
+# node is fenced; the guest keeps running, or restarts; guests keep running, where they are or after a migration.
+LEFT = "left"
+PARTED = "parted"
+ENDURED = "endured"
+KEPT = "kept"
+SURVIVED = "survived"
 
-AT_NODE, POWER, COMMANDS = "at-node", "power", "commands"
-"""How a drill is made: nodes do it to themselves, by a fault of its name; by the fence device; by commands of ours."""
+# How a drill is made: nodes do it to themselves, by a fault of its name; by the fence device; by commands of ours.
+AT_NODE = "at-node"
+POWER = "power"
+COMMANDS = "commands"
 
-TARGET, OTHERS, EVERY, ELSEWHERE = "target", "others", "every", "elsewhere"
-"""Which nodes do it to themselves: the target; all but the one that runs the drill; all; where the guest goes."""
+# Which nodes do it to themselves: the target; all but the one that runs the drill; all; where the guest goes.
+TARGET = "target"
+OTHERS = "others"
+EVERY = "every"
+ELSEWHERE = "elsewhere"
 
-FAILS_GUEST, FAILS_FENCING, FAILS_FENCING_THERE = "guest", "fence devices", "fence devices there"
-"""What a drill makes the cluster note as failed: the guest; what fences the node; what the node has to fence others."""
+# What a drill makes the cluster note as failed: the guest; what fences the node; what the node has to fence others.
+FAILS_GUEST = "guest"
+FAILS_FENCING = "fence devices"
+FAILS_FENCING_THERE = "fence devices there"
 
-PASSED, BROKEN, LATE, ABORTED, ERROR = "passed", "broken", "late", "aborted", "error"
-"""How a drill ended: as it should; an invariant did not hold; the cluster was not well again in time; somebody ended
-it; or it could not be carried out."""
+# How a drill ended: as it should; an invariant did not hold; the cluster was not well again in time; somebody ended
+# it; or it could not be carried out.
+PASSED = "passed"
+BROKEN = "broken"
+LATE = "late"
+ABORTED = "aborted"
+ERROR = "error"
 
-NODE_LOSS_DRILLS = frozenset({
-    "power-cut", "reset", "kernel-crash", "hang", "links-cut", "links-one-way", "self-fencing", "corosync-killed",
-    "corosync-stopped", "agent-killed-stop",
-})  # fmt: skip
+NODE_LOSS_DRILLS = frozenset(
+    {
+        "power-cut",
+        "reset",
+        "kernel-crash",
+        "hang",
+        "links-cut",
+        "links-one-way",
+        "self-fencing",
+        "corosync-killed",
+        "corosync-stopped",
+        "agent-killed-stop",
+    }
+)
 """The drills of the catalogue that lead to FENCED: they measure the outage after the loss of a node."""
 
 

@@ -7,6 +7,7 @@ record without a runner tells what to revert.
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.cluster.downtime.drill_records import DrillOrder, Outcome
@@ -16,7 +17,6 @@ from kvmha.record import plain
 from kvmha.remedy import advise
 from kvmha.stored_json import WrongJson, from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -31,8 +31,12 @@ UNFINISHED_MARKER = "/var/lib/kvmha/drill-under-way"
 ENVIRONMENT_MARK = "KVMHA_DRILL"
 """In the environment of the commands of ours that a drill starts: its id. They outlive their runner."""
 
-PLANNED, STRIKING, STRUCK, UNDONE, OVER = "planned", "striking", "struck", "undone", "over"
-"""The steps: nothing done yet; it may be done; it is done; it is undone; all is written down."""
+# The steps: nothing done yet; it may be done; it is done; it is undone; all is written down.
+PLANNED = "planned"
+STRIKING = "striking"
+STRUCK = "struck"
+UNDONE = "undone"
+OVER = "over"
 
 UNFINISHED = (STRIKING, STRUCK)
 

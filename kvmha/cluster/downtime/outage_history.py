@@ -8,6 +8,7 @@ time that one failure takes; a drill's outage is left to its report, which knows
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import NODE_LOSS_DRILLS
@@ -19,7 +20,6 @@ from kvmha.record import Record, plain
 from kvmha.stored_json import WrongJson, from_plain
 from kvmha.tools.systemd import cluster_log
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
@@ -132,7 +132,8 @@ def _read_store(host: Host) -> tuple[tuple[MeasuredRecovery, ...], float]:
 
 def gather_remote_outages(access: NodeAccess, nodes: Iterable[str]) -> tuple[tuple[NodeOutages, ...], dict[str, str]]:
     """Return the outages that other nodes know, and why some did not answer."""
-    answers, silent = [], {}
+    answers = []
+    silent = {}
     for node in nodes:
         try:
             answer = access.query_json(node, "kvmha", "rto", "--measured", timeout=SSH_TIMEOUT_S)

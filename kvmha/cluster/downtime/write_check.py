@@ -32,7 +32,8 @@ READ_TIMEOUT_S = 30.0
 """Seconds for the service to tell afterwards what it has."""
 
 RECORD_BYTES = 512
-LINES, HTTP = "tcp", "http"
+LINES = "tcp"
+HTTP = "http"
 
 
 class WriteService(Record):
@@ -53,7 +54,8 @@ def parse_service(text: str) -> WriteService:
     place, slash, path = location.partition("/")
     host, colon, port = place.rpartition(":")
     if kind == HTTP and not colon:
-        host, port = place, "80"
+        host = place
+        port = "80"
     is_port = port.isdecimal() and 0 < int(port) < 65536
     if not name or not scheme or kind not in (LINES, HTTP) or not host or not is_port:
         expected = "web1=tcp://192.0.2.7:7000 or web1=http://192.0.2.7:8080/drill"

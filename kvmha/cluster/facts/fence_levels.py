@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts import fence_times
 from kvmha.policy import fencing_levels
 from kvmha.policy.cluster_snapshot import NodeFenceDevice
@@ -10,7 +12,6 @@ from kvmha.policy.power_agents import BMC_AGENTS
 from kvmha.record import Record
 from kvmha.tools.fencing import fence_agent
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 

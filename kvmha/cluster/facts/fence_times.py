@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import fencing_levels, level_tests, timing
 from kvmha.policy.fencing_proof import FencePath, parse_node_trials
 from kvmha.policy.median import median
@@ -9,7 +11,6 @@ from kvmha.policy.power_agents import SBD_AGENTS
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts.records import Facts, FenceDevice
     from kvmha.policy.fencing_proof import FenceTrial
@@ -32,10 +33,11 @@ REDFISH_STATUS_CALLS = 3
 CYCLE_HEADROOM = 1.5
 """How many times as long as in its measured power cycle a device must be allowed to take."""
 
-AGENT_START_SHARE, AGENT_START_MOST_S = 0.7, 0.7
-"""How much of a monitor is the fence agent's own start, Python and its libraries, which comes once in each run, where
-nobody has measured it. In the lab a monitor of fence_ipmilan takes 0.28 s and a reboot 0.6 s on an idle machine, and
-0.8 s and 1.0 to 1.6 s on a busy one; a slow management controller is what is beyond the most."""
+# How much of a monitor is the fence agent's own start, Python and its libraries, which comes once in each run, where
+# nobody has measured it. In the lab a monitor of fence_ipmilan takes 0.28 s and a reboot 0.6 s on an idle machine, and
+# 0.8 s and 1.0 to 1.6 s on a busy one; a slow management controller is what is beyond the most.
+AGENT_START_SHARE = 0.7
+AGENT_START_MOST_S = 0.7
 
 
 class QueryTime(Record):

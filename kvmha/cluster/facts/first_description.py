@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.tools.fencing.fence_agent import parse_host_map
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description.backup_settings import list_site_files
 from kvmha.cluster.description.node_offers import node_attributes
 from kvmha.cluster.facts.from_files import facts_from_files, sbd_facts
@@ -12,7 +14,6 @@ from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.fencing import sbd
 from kvmha.tools.pacemaker import booth_conf
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription, Guest
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts.guest_conflicts import find_conflicts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
 from kvmha.cluster.facts.records import (
@@ -24,7 +26,6 @@ from kvmha.tools.pacemaker import booth_conf, cluster_mounts
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker.cib import disk_records, is_true, node_status, own_properties, parse_timeout_ms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

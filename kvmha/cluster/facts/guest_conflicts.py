@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts.records import Facts
     from kvmha.policy.guest_claims import Conflict

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS, definition_path
 from kvmha.cluster.facts.ties import PROMOTE, START
@@ -16,7 +17,6 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker import cluster_mounts
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import quorum
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -17,7 +18,8 @@ def quorum_settings(ring: Ring, names: Mapping[str, str] | None = None) -> quoru
     ``names`` are Pacemaker's names of nodes, by their ids, for those that have none in the file; else their first
     address is the name, if it is not a number, as it is for Pacemaker too (corosync.conf(5): name).
     """
-    settings, names_by_id = ring.quorum, names or {}
+    settings = ring.quorum
+    names_by_id = names or {}
     section = ring.section.section("quorum")
     return quorum.QuorumSettings(
         voters=tuple(

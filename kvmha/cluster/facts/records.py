@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.ties import Ties
 from kvmha.policy import fencing_levels, timing
@@ -16,7 +17,6 @@ from kvmha.tools.fencing import fence_agent
 from kvmha.tools.pacemaker.cib import is_true, operation_timeout_ms, parse_interval_ms, parse_timeout_ms, properties
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from typing import Any
@@ -38,7 +38,9 @@ DRBD_AGENTS = ("ocf:kvmha:DRBD", "ocf:linbit:drbd", "ocf:heartbeat:drbd")
 REMOTE_AGENT = "ocf:pacemaker:remote"
 PRIMARY_AGENT = "ocf:kvmha:DRBDPrimary"
 
-DESCRIPTION, FILES, LIVE = "cluster.yaml", "files", "live"
+DESCRIPTION = "cluster.yaml"
+FILES = "files"
+LIVE = "live"
 
 FENCE_TIMEOUT_UNITS_SINCE = (2, 1, 8)
 """Before this release the fencer reads only the number in pcmk_reboot_timeout, as seconds (get_action_timeout)."""
@@ -125,7 +127,8 @@ def definition_path(params: Mapping[str, str]) -> str:
 
     For a definition that the cluster keeps it is KEPT with the guest's name.
     """
-    config, domain = params.get("config", ""), params.get("domain", "")
+    config = params.get("config", "")
+    domain = params.get("domain", "")
     if domain and params.get("definition"):
         return f"{KEPT}{domain}"
     if config or not domain or UUID.fullmatch(domain) or params.get("hypervisor", "qemu:///system") != "qemu:///system":

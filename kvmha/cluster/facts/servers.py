@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.node_facts import COROSYNC, FENCE_DEVICE, QUORUM_DEVICE, SERVICE, TIME_SERVER, UPS_SERVER, Server
 from kvmha.policy.shutdown import split_ups
 from kvmha.tools.network import service_probe
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.cluster.facts.records import Facts

@@ -6,11 +6,11 @@ Clones, sets, tags and templates are resolved as Pacemaker's scheduler does; a c
 from __future__ import annotations
 
 from itertools import product
+from typing import TYPE_CHECKING
 
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -91,9 +91,10 @@ class Ties:
         return parse_score(clone.meta.get("clone-max", "")) or INFINITY
 
     def _add_resource(self, resource: Resource) -> None:
-        for name in self.list_primitives(resource.id) if resource.is_promotable else ():
-            self._link(self._with, (name, PROMOTE), (name, START))
-            self._link_symmetrically((name, PROMOTE), (name, START))
+        if resource.is_promotable:
+            for name in self.list_primitives(resource.id):
+                self._link(self._with, (name, PROMOTE), (name, START))
+                self._link_symmetrically((name, PROMOTE), (name, START))
         if resource.kind != "group":
             return
         meta = self._cib.effective(resource).meta
@@ -171,8 +172,9 @@ def split_colocation(colocation: Colocation) -> Iterator[Colocation]:
     for one in colocation.sets:
         within = plain.replace(role=one.role, with_role=one.role, score=one.score or plain.score)
         members = one.resources[::-1] if one.ordering == "listed" else one.resources
-        for earlier, later in zip(members, members[1:]) if is_true(one.sequential or "true") else ():
-            yield within.replace(resource=later, with_resource=earlier)
+        if is_true(one.sequential or "true"):
+            for earlier, later in zip(members, members[1:]):
+                yield within.replace(resource=later, with_resource=earlier)
     # The sets follow each other the other way round: the first set is placed with the second.
     for one, other in zip(colocation.sets, colocation.sets[1:]):
         uppers = one.resources[:1] if is_true(one.sequential or "true") else one.resources

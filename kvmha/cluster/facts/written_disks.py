@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import disk_places
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts.records import Facts
     from kvmha.policy.disk_places import DiskRecord

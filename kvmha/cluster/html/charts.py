@@ -6,10 +6,11 @@ on a desk: only what lies between two moments grows.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import failover_timeline as timeline
 from kvmha.tools.xml_text import element, escape, svg, time_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -17,18 +18,29 @@ if TYPE_CHECKING:
     from kvmha.policy.failover_timeline import Moment
 
 COLOURS = {
-    timeline.FAULT: "#c0392b", timeline.LOST: "#c0392b", timeline.DECIDED: "#d35400", timeline.FENCING_ASKED: "#d35400",
-    timeline.FENCED: "#b7950b", timeline.STORAGE_READY: "#7d6608", timeline.START_ASKED: "#7d8c2f",
-    timeline.PROCESS_UP: "#4a9a4a", timeline.DOMAIN_RUNS: "#4a9a4a", timeline.AGENT_DONE: "#2e8b57",
-    timeline.STARTED: "#2e8b57", timeline.GUEST_AGENT: "#2a8f8f", timeline.ANSWERS: "#2471a3",
-    timeline.NODE_BACK: "#6c7a99", timeline.UNDONE: "#6c7a99",
-}  # fmt: skip
+    timeline.FAULT: "#c0392b",
+    timeline.LOST: "#c0392b",
+    timeline.DECIDED: "#d35400",
+    timeline.FENCING_ASKED: "#d35400",
+    timeline.FENCED: "#b7950b",
+    timeline.STORAGE_READY: "#7d6608",
+    timeline.START_ASKED: "#7d8c2f",
+    timeline.PROCESS_UP: "#4a9a4a",
+    timeline.DOMAIN_RUNS: "#4a9a4a",
+    timeline.AGENT_DONE: "#2e8b57",
+    timeline.STARTED: "#2e8b57",
+    timeline.GUEST_AGENT: "#2a8f8f",
+    timeline.ANSWERS: "#2471a3",
+    timeline.NODE_BACK: "#6c7a99",
+    timeline.UNDONE: "#6c7a99",
+}
 OTHER = "#6c7a99"
 
 PHASES = {"detection": "#c0392b", "decision": "#d35400", "fencing": "#b7950b", "start": "#2e8b57", "boot": "#2471a3"}
 """The colours of the parts of a failover."""
 
-ROW, HEAD = 34, 22
+ROW = 34
+HEAD = 22
 MAX_WIDTH = 92.0
 """Parts of a hundred that the longest time takes; the rest is for the number behind it."""
 
@@ -97,7 +109,8 @@ def draw_timeline(moments: Sequence[Moment]) -> str:
     parts = _scale(end, height)
     for place, (moment, since) in enumerate(zip(moments, find_bar_starts(moments))):
         y = HEAD + ROW * place
-        x, first = MAX_WIDTH * moment.at / end, MAX_WIDTH * since / end
+        x = MAX_WIDTH * moment.at / end
+        first = MAX_WIDTH * since / end
         where = f" on {shorten(moment.node, 9)}" if moment.node else ""
         fill = phase_colour(moment.phase)
         label = (
@@ -113,7 +126,8 @@ def draw_timeline(moments: Sequence[Moment]) -> str:
 def draw_phases(times: Mapping[str, float]) -> str:
     """Return where the time of a failover went, as one bar and a key to it."""
     end = sum(times.values()) or 1.0
-    parts, x = [], 0.0
+    parts = []
+    x = 0.0
     for name, seconds in times.items():
         width = 100 * seconds / end
         parts.append(f'<rect x="{x:.2f}%" y="0" width="{max(width, 0.5):.2f}%" height="26" fill="{PHASES[name]}"/>')
@@ -142,7 +156,8 @@ def draw_recoveries(recoveries: Sequence[Recovery]) -> str:
     end = max(*values, 1.0) if len(values) > 1 else max(values[0], 1.0)
     parts = []
     for place, recovery in enumerate(shown):
-        y, took = 44 * place, recovery.took or 0.0
+        y = 44 * place
+        took = recovery.took or 0.0
         is_late = recovery.limit_s is not None and took > recovery.limit_s
         label_parts = [f"{shorten(recovery.name, 13)}: {took:.1f} s"]
         label_parts += [recovery.prediction] if recovery.prediction else []

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
 from kvmha.tools.xml_text import escape
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
@@ -90,8 +91,9 @@ def make_table(head: Sequence[str], rows: Sequence[Sequence[str]], numbers: int)
 
     def row(cells: Sequence[str], tag: str) -> str:
         first = len(cells) - numbers
-        cells_html = [f'<{tag}{" class=n" if place >= first else ""}>{escape(cell)}</{tag}>'
-                 for place, cell in enumerate(cells)]  # fmt: skip
+        cells_html = [
+            f"<{tag}{' class=n' if place >= first else ''}>{escape(cell)}</{tag}>" for place, cell in enumerate(cells)
+        ]
         return f"<tr>{''.join(cells_html)}</tr>\n"
 
     return f'<div class="scroll"><table>{row(head, "th")}{"".join(row(cells, "td") for cells in rows)}</table></div>\n'

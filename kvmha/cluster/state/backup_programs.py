@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import importlib.util
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandMissing
 from kvmha.package_names import advise_install
@@ -11,7 +12,6 @@ from kvmha.tools import restic
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_nbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 

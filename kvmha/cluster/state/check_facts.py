@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.facts import LIVE, add_description, facts_from_description, facts_from_files
@@ -26,7 +27,6 @@ from kvmha.tools.drbd.drbd_conf import DrbdConfError
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import cluster_report
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -166,7 +166,8 @@ def _gather_live_facts(
     # The user's own command may ask for a password.
     by_node.update(zip(others, [query() for query in queries] if via else run_parallel(*queries)))
     agents = node_facts.gather_agent_defaults(host, (device.agent for device in configuration.fence_devices))
-    nodes, now = tuple(by_node.values()), host.wall_clock()
+    nodes = tuple(by_node.values())
+    now = host.wall_clock()
     live = facts_from_files(conf=conf, cib=cib, nodes=nodes, agents=agents, source=LIVE, now=now)
     own_facts.try_publish(host, own, cib, live)
     return constraint_trial.with_scheduler(host, live, cib)

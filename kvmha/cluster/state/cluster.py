@@ -7,6 +7,7 @@ read as the live one is. corosync.conf and a description add what a CIB does not
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts import add_description, facts_from_files
 from kvmha.cluster.facts.fence_levels import list_levels
@@ -39,7 +40,6 @@ from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.cib import is_true, node_status
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -83,9 +83,14 @@ def gather_snapshot(
 
 
 def read_facts(
-    host: Host, cib: str, *, conf: str | None, wanted: ClusterDescription | None, nodes: tuple[NodeFacts, ...],
+    host: Host,
+    cib: str,
+    *,
+    conf: str | None,
+    wanted: ClusterDescription | None,
+    nodes: tuple[NodeFacts, ...],
     source: str,
-) -> Facts:  # fmt: skip
+) -> Facts:
     """Return the facts of a cluster with what its description adds. Raises UserError, CorosyncConfError."""
     facts = facts_from_files(conf=conf, cib=cib, nodes=nodes, source=source, cib_source=source, now=host.wall_clock())
     return facts if wanted is None else add_description(facts, wanted)
@@ -164,18 +169,22 @@ def build_snapshot(
     """
     cib = facts.cib
     assert cib is not None
-    passing, ran = node_status.transient_attributes(root), node_status.operation_results(root)
+    passing = node_status.transient_attributes(root)
+    ran = node_status.operation_results(root)
     names = tuple(node.name for node in cib.nodes)
     attributes = {
         name: {**facts.node_offers.get(name, {}), **node.attributes, **passing.get(name, {})}
         for node in cib.nodes
         for name in [node.name or node.id]
     }
-    for node in status.nodes if status is not None else ():
-        attributes.setdefault(node.name, passing.get(node.name, {}))
+    if status is not None:
+        for node in status.nodes:
+            attributes.setdefault(node.name, passing.get(node.name, {}))
     reading = ConstraintReader(cib, attributes)
-    preferences, pairings = reading.preferences(), reading.pairings()
-    dc, quorum_word = root.get("dc-uuid", ""), root.get("have-quorum")
+    preferences = reading.preferences()
+    pairings = reading.pairings()
+    dc = root.get("dc-uuid", "")
+    quorum_word = root.get("have-quorum")
     return ClusterSnapshot(
         source=source,
         at=at,
@@ -190,20 +199,22 @@ def build_snapshot(
         replicas=replica_scores(cib, attributes),
         failures=tuple(
             cluster_snapshot.FailedOperation(
-                resource=failure.resource, node=failure.node, operation=failure.operation, rc=failure.rc,
-                reason=failure.reason, at=float(failure.at),
+                resource=failure.resource,
+                node=failure.node,
+                operation=failure.operation,
+                rc=failure.rc,
+                reason=failure.reason,
+                at=float(failure.at),
             )
             for failure in node_status.failed_operations(root)
         ),
         properties=_properties(facts, cib),
         totem=facts.ring.totem if facts.ring is not None else None,
-        quorum=None
-        if facts.ring is None
-        else quorum_settings(facts.ring, {node.id: node.name for node in cib.nodes}),
+        quorum=None if facts.ring is None else quorum_settings(facts.ring, {node.id: node.name for node in cib.nodes}),
         fence_paths=fence_trials.fence_paths(facts),
         fence_trials=fence_trials.recorded_trials(facts),
         unread=(*(f"{element.place}: unknown element, ignored" for element in cib.unknown), *reading.unread),
-    )  # fmt: skip
+    )
 
 
 def _properties(facts: Facts, cib: Cib) -> dict[str, str]:
@@ -230,7 +241,8 @@ def _nodes(
     query_times = durations.fence_query_times(facts, ran)
     online = {name for name in facts.member_names if name in live and live[name].is_online}
     for name in dict.fromkeys((*names, *live)):
-        node, status = configured.get(name), live.get(name)
+        node = configured.get(name)
+        status = live.get(name)
         utilization = integer_values(node.utilization if node is not None else {})
         counted = {name: value for name, value in utilization.items() if value < cluster_snapshot.UNCOUNTED}
         is_remote = status is not None and (status.is_guest or status.kind == "remote")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import backup_settings, pool_resources, primary_role, stored_description
 from kvmha.cluster.description import cluster_yaml as description
@@ -23,7 +24,6 @@ from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -105,7 +105,8 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
         wanted, unread = wanted or applied, (*unread, *(_report_difference(wanted, applied) or problems))
     has_definitions = files.definitions or not files.cib
     nodes = gather_definitions(host, text, source, _definitions_folder(files, host)) if has_definitions else ()
-    backups, updated_node = read_backups(document.records, applied or wanted), find_updated_node(document.records)
+    backups = read_backups(document.records, applied or wanted)
+    updated_node = find_updated_node(document.records)
     _check_node_states(document.root, source)
     configured = FactsCache()
     read_snapshot = _make_snapshot_reader(host, files, folder, configured, conf=conf, wanted=wanted, nodes=nodes)
@@ -118,11 +119,16 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
 
     pools, site = (wanted.pools, (applied or wanted).site) if wanted is not None else ((), None)
     return Source(
-        document=document, read=read, bandwidth=_bandwidth(wanted), status=status, pools=pools, site=site,
+        document=document,
+        read=read,
+        bandwidth=_bandwidth(wanted),
+        status=status,
+        pools=pools,
+        site=site,
         upses=(applied or wanted).ups_by_node if wanted is not None else {},
         definitions=tuple(definition for node in nodes for definition in node.definitions or ()),
         read_facts=lambda root: configured.facts(root, read_own),
-    )  # fmt: skip
+    )
 
 
 def _read_cluster(
@@ -155,9 +161,15 @@ def _check_node_states(root: Element, source: str) -> None:
 
 
 def _make_snapshot_reader(
-    host: Host, files: ClusterFiles, folder: str, configured: FactsCache, *, conf: str | None,
-    wanted: ClusterDescription | None, nodes: tuple[NodeFacts, ...],
-) -> Callable[[str, str], ClusterSnapshot]:  # fmt: skip
+    host: Host,
+    files: ClusterFiles,
+    folder: str,
+    configured: FactsCache,
+    *,
+    conf: str | None,
+    wanted: ClusterDescription | None,
+    nodes: tuple[NodeFacts, ...],
+) -> Callable[[str, str], ClusterSnapshot]:
     """Return the function that makes a snapshot of a CIB of this cluster, and refuses files of another cluster."""
 
     @functools.cache
@@ -167,9 +179,16 @@ def _make_snapshot_reader(
     def read(cib: str, scheduler_status: str) -> ClusterSnapshot:
         try:
             snapshot = gather_snapshot(
-                host, cib, conf=conf, wanted=wanted, nodes=nodes, source=files.cib or LIVE, folder=folder,
-                scheduler_status=scheduler_status, configured=configured,
-            )  # fmt: skip
+                host,
+                cib,
+                conf=conf,
+                wanted=wanted,
+                nodes=nodes,
+                source=files.cib or LIVE,
+                folder=folder,
+                scheduler_status=scheduler_status,
+                configured=configured,
+            )
         except corosync_conf.CorosyncConfError as error:
             raise UserError(f"{files.corosync_conf or files.cib or corosync_conf.PATH}: {error}") from None
         _check_voters(snapshot, files.corosync_conf, files.cib)
@@ -245,7 +264,8 @@ def read_backups(live: cib_reader.Cib, description: ClusterDescription | None) -
         pulled, pulled_at = describe_pulled(site_records.read(live))
     except ValueError:
         # Then no backup of a replica is removed.
-        pulled, pulled_at = {}, 0.0
+        pulled = {}
+        pulled_at = 0.0
     maintenance = backup_records.parse_upkeep(records)
     return ClusterBackups(
         settings=settings, backups=backups, proofs=proofs, upkeep=maintenance, pulled=pulled, pulled_at=pulled_at

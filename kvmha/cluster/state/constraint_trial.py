@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.host import CommandError
@@ -10,7 +11,6 @@ from kvmha.policy.program_version import parse_version
 from kvmha.tools.pacemaker import cib as cib_tools
 from kvmha.tools.pacemaker import crm_simulate
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts import Facts
     from kvmha.host import Host

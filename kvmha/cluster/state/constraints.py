@@ -7,6 +7,7 @@ left out and reported, unless it is one of kvmha's own.
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.facts.ties import resolve_names, split_colocation
@@ -14,7 +15,6 @@ from kvmha.cluster.state.own_constraints import DATED_PREFIXES
 from kvmha.policy.cluster_snapshot import ColocationScore, LocationScore, parse_score
 from kvmha.tools.pacemaker.cib import Rule
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -75,7 +75,8 @@ class ConstraintReader:
     def _resources_of(self, each: Location) -> tuple[str, ...]:
         if each.pattern:
             try:
-                wanted, is_not = each.pattern.lstrip("!"), each.pattern.startswith("!")
+                wanted = each.pattern.lstrip("!")
+                is_not = each.pattern.startswith("!")
                 return tuple(name for name in self.names if bool(re.search(wanted, name)) != is_not)
             except re.error:
                 self.unread.append(f"{each.id}: pattern ignored, not a regular expression: {each.pattern}")
@@ -148,13 +149,15 @@ def expression_holds(expression: Mapping[str, str], values: Mapping[str, str]) -
 
 def _compare(one: str, other: str, kind: str) -> int | None:
     if kind == "string":
-        a, b = one.lower(), other.lower()
+        a = one.lower()
+        b = other.lower()
         return (a > b) - (a < b)
     if kind == "version":
         left, right = ([int(number) for number in re.findall(r"\d+", text)] for text in (one, other))
         return (left > right) - (left < right)
     try:
-        x, y = float(one), float(other)
+        x = float(one)
+        y = float(other)
     except ValueError:
         return None
     return (x > y) - (x < y)

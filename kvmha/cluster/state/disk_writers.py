@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandTimeout
 from kvmha.policy import disk_places
@@ -16,7 +17,6 @@ from kvmha.storage.disks import find_disks
 from kvmha.storage.exclusive_use import with_aliases
 from kvmha.tools.domain.exclusive_use import disk_claims
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 

@@ -6,11 +6,11 @@ All times are seconds.
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.fence_times import QueryTime, measured_query_times
 from kvmha.policy.median import median
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts import Facts
     from kvmha.tools.pacemaker.cib.node_status import OperationResult

@@ -5,6 +5,8 @@ A trial switches nothing: an agent is asked for its target's power, or whether i
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts import facts_from_files, fence_levels
 from kvmha.cluster.facts.fence_times import fence_timeout, options_digest
 from kvmha.errors import UserError
@@ -18,7 +20,6 @@ from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_attribute
 from kvmha.tools.pacemaker.cib import parse_timeout_ms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
@@ -335,9 +336,11 @@ def _try_path(
         began = host.now()
         try:
             done = host.run(
-                fence_agent.program_path(device.agent), timeout=query_limit(device), ok=_ok_codes(action),
+                fence_agent.program_path(device.agent),
+                timeout=query_limit(device),
+                ok=_ok_codes(action),
                 given=fence_agent.format_stdin(values),
-            )  # fmt: skip
+            )
         except CommandError as error:
             is_silent = isinstance(error, CommandTimeout)
             message = f"no answer in {query_limit(device):g} s" if is_silent else _describe_error(error, device, params)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.state.guest_identity import read_guest_identity
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.systemd.cluster_log import LogLine
@@ -27,7 +28,8 @@ def select_guest_lines(host: Host, name: str, lines: tuple[LogLine, ...]) -> tup
         is_known = live.resource(name) is not None
     except (CommandError, UserError):
         # The log is read just because the cluster does not answer.
-        live, is_known = None, True
+        live = None
+        is_known = True
     selected = tuple(line for line in lines if line.is_about(names) and CLAIMS not in line.text)
     if not selected and live is not None and not is_known:
         guests = (resource.id for resource in live.walk() if resource.agent.endswith(":VirtualDomain"))

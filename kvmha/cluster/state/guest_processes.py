@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -14,7 +15,6 @@ from kvmha.tools.libvirt import migration_uri
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 

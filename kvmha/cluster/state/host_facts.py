@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.state.cluster import params_by_definition
 from kvmha.cluster.state.host_labels import gather_mislabelled
 from kvmha.cluster.state.host_memory import gather_guest_memory, gather_huge_pages
@@ -18,7 +20,6 @@ from kvmha.tools.network import network_path
 from kvmha.tools.packages import unattended_upgrades
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from typing import Any

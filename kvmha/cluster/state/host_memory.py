@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.host_facts import GuestMemory, HugePagePool
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.linux import meminfo, process_memory
 from kvmha.tools.qemu import qemu_memory
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -50,8 +50,10 @@ def gather_huge_pages(host: Host, definitions: Iterable[str]) -> tuple[HugePageP
         if pool is not None and pool.total_kib:
             pools.append(
                 HugePagePool(
-                    size_kib=pool.size_kib, total_kib=pool.total_kib, free_kib=min(pool.free_kib, pool.total_kib),
+                    size_kib=pool.size_kib,
+                    total_kib=pool.total_kib,
+                    free_kib=min(pool.free_kib, pool.total_kib),
                     wanted_kib=wanted.get(pool.size_kib, 0),
                 )
-            )  # fmt: skip
+            )
     return tuple(pools)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state.node_bridges import gather_bridges
 from kvmha.nodes.parallel import run_parallel
@@ -12,7 +13,6 @@ from kvmha.tools.domain import DomainXmlError, needs
 from kvmha.tools.network import bonding, cards, network_path
 from kvmha.tools.network.guest_networks import LINKS
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -35,9 +35,14 @@ def _try_path(host: Host, node: str, address: str) -> PeerPath:
     mtu = cards.read_mtus().get(device)
     carries_mtu, round_trip_ms = network_path.try_path(host, address, mtu) if mtu else (None, None)
     return PeerPath(
-        node=node, address=address, device=device, mtu=mtu, carries_mtu=carries_mtu, round_trip_ms=round_trip_ms,
+        node=node,
+        address=address,
+        device=device,
+        mtu=mtu,
+        carries_mtu=carries_mtu,
+        round_trip_ms=round_trip_ms,
         speed_mib_s=network_path.link_speed_mib_s(host, device) if device else None,
-    )  # fmt: skip
+    )
 
 
 def gather_bonds(host: Host) -> tuple[Bond, ...]:

@@ -7,6 +7,7 @@ what is on such a file system is known by its mount alone. Only ``mark_refused_d
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS, OTHER, GuestDisk, StorageLayer, nfs_soft_wait_s
@@ -17,7 +18,6 @@ from kvmha.tools.block import block_device, multipathd
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.linux import mountinfo, security_modules
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
@@ -42,7 +42,8 @@ def read_definitions(
     names = [path for path in paths if path not in kept]
     calls = [functools.partial(host.read_bytes, path) for path in names]
     answers = dict(zip(names, host.call_in_parallel(calls, what="storage", timeout=DEFINITION_LIMIT)))
-    texts, reasons = {path: kept[path].decode(errors="replace") for path in paths if path in kept}, {}
+    texts = {path: kept[path].decode(errors="replace") for path in paths if path in kept}
+    reasons = {}
     for path, answer in answers.items():
         if isinstance(answer, bytes):
             texts[path] = answer.decode(errors="replace")
@@ -60,7 +61,8 @@ def gather_guest_disks(host: Host, texts: Mapping[str, str], reasons: Mapping[st
     disks = [GuestDisk(definition=path, target="", why_unknown=f"{path}: {reason}") for path, reason in reasons.items()]
     for path, text in texts.items():
         try:
-            name, defined = (parse_tree(text).findtext("name") or "").strip(), find_disks(host, text)
+            name = (parse_tree(text).findtext("name") or "").strip()
+            defined = find_disks(host, text)
         except ValueError as error:
             disks.append(GuestDisk(definition=path, target="", why_unknown=f"{path}: {error}"))
             continue
@@ -93,9 +95,13 @@ def _guest_disk(
     else:
         reason = f"{disk.image.kind} disk {disk.image.label}: this check does not know its time-outs"
     return GuestDisk(
-        definition=definition, target=disk.target, source=disk.image.label, layers=layers,
-        error_policy=disk.error_policy, why_unknown=reason,
-    )  # fmt: skip
+        definition=definition,
+        target=disk.target,
+        source=disk.image.label,
+        layers=layers,
+        error_policy=disk.error_policy,
+        why_unknown=reason,
+    )
 
 
 def _find_layers(
@@ -142,7 +148,8 @@ def _file_system_layer(mount: Mount) -> StorageLayer:
     if mount.type not in mountinfo.NFS:
         return StorageLayer(kind=OTHER, name=f"{mount.source} ({mount.type})", setting=mount.type)
     options = mount.options
-    timeo, retrans = options.get("timeo", ""), options.get("retrans", "")
+    timeo = options.get("timeo", "")
+    retrans = options.get("retrans", "")
     is_soft = "soft" in options or "softerr" in options
     is_known = timeo.isdigit() and retrans.isdigit()
     return StorageLayer(
@@ -170,7 +177,13 @@ def _multipath_layer(name: str, wwid: str, maps: _Maps) -> StorageLayer:
             kind=MULTIPATH, name=name, identity=wwid, setting=maps[1] or "multipathd does not know the map"
         )
     return StorageLayer(
-        kind=MULTIPATH, name=known.name, identity=wwid, wait_s=known.wait_s, is_endless=known.wait_s is None,
-        setting=known.setting, polling_interval_s=known.polling_interval_s, live_paths=known.live_paths,
+        kind=MULTIPATH,
+        name=known.name,
+        identity=wwid,
+        wait_s=known.wait_s,
+        is_endless=known.wait_s is None,
+        setting=known.setting,
+        polling_interval_s=known.polling_interval_s,
+        live_paths=known.live_paths,
         cards=known.cards,
-    )  # fmt: skip
+    )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import definition_path
 from kvmha.cluster.state.secret_files import read_guest_secrets
@@ -28,7 +29,6 @@ from kvmha.tools.pacemaker.cib import is_true, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -36,7 +36,8 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.node_facts import GuestDefinition
 
-URI, LIBVIRT_FOLDER = "qemu:///system", "/run/libvirt"
+URI = "qemu:///system"
+LIBVIRT_FOLDER = "/run/libvirt"
 
 JUDGE_LIMIT = 20.0
 """Seconds for libvirt to look at all definitions."""
@@ -49,9 +50,13 @@ CLUSTER_LIMIT = 20.0
 
 
 def add_missing_files(
-    host: Host, definitions: tuple[GuestDefinition, ...], guests: Mapping[str, Mapping[str, str]],
-    kept: Mapping[str, bytes] | None = None, *, judges: bool = False,
-) -> tuple[GuestDefinition, ...]:  # fmt: skip
+    host: Host,
+    definitions: tuple[GuestDefinition, ...],
+    guests: Mapping[str, Mapping[str, str]],
+    kept: Mapping[str, bytes] | None = None,
+    *,
+    judges: bool = False,
+) -> tuple[GuestDefinition, ...]:
     """Return the definitions with what this node lacks for a start of each; storage that hangs counts as lacking.
 
     ``guests`` are the parameters of each guest's resource by the path of its definition, ``kept`` the definitions that
@@ -62,7 +67,8 @@ def add_missing_files(
         functools.partial(_check_files, host, each, guests.get(each.path, {}), (kept or {}).get(each.path))
         for each in readable
     ]
-    libvirt, checked = connect(host, JUDGE_LIMIT if judges else STORAGE_LIMIT, is_read_only=not judges), {}
+    libvirt = connect(host, JUDGE_LIMIT if judges else STORAGE_LIMIT, is_read_only=not judges)
+    checked = {}
     for each, answer in zip(readable, host.call_in_parallel(calls, what="storage", timeout=STORAGE_LIMIT)):
         if isinstance(answer, CommandTimeout):
             checked[each.path] = each.replace(missing=(f"its storage ({answer})",))

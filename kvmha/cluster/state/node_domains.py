@@ -10,6 +10,7 @@ from __future__ import annotations
 import functools
 import os
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import GUEST_AGENTS, UUID, definition_path
 from kvmha.cluster.state import disk_writers
@@ -25,7 +26,6 @@ from kvmha.tools import libvirt
 from kvmha.tools.libvirt import migration_uri
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
@@ -39,8 +39,9 @@ if TYPE_CHECKING:
 SECOND_ROUND_S = 0.3
 """Seconds between two rounds of questions: one round may show a guest both before and after its move."""
 
-ANSWER_S, STILL_ONLINE_S = 5.0, 2.0
-"""Seconds for an answer, as an idle daemon is started first; and between two checks that its node is still there."""
+# Seconds for an answer, as an idle daemon is started first; and between two checks that its node is still there.
+ANSWER_S = 5.0
+STILL_ONLINE_S = 2.0
 
 OFFLINE_ANSWER_S = 1.0
 """Seconds for a node that is offline: it may be off, and a daemon that runs a guest is not idle."""
@@ -67,9 +68,14 @@ class NodeDomains:
         self._questions: dict[tuple[str, bool], threading.Lock] = {}
 
     def query(
-        self, host: Host, live: Cib, status: ClusterStatus, *, definitions: Iterable[GuestDefinition] = (),
+        self,
+        host: Host,
+        live: Cib,
+        status: ClusterStatus,
+        *,
+        definitions: Iterable[GuestDefinition] = (),
         only: str = "",
-    ) -> LibvirtAnswers:  # fmt: skip
+    ) -> LibvirtAnswers:
         """Return what runs on the nodes; with ``only``, of one guest and on its own nodes.
 
         ``definitions`` are those that the caller has read already. Of a node that is offline, only copies count.
@@ -125,7 +131,8 @@ class NodeDomains:
             functools.partial(self._query_node, host, node, uri, is_online=node not in offline)
             for node, uri in uris.items()
         ]
-        domains, errors = {}, {}
+        domains = {}
+        errors = {}
         for node, answer in zip(uris, host.call_in_parallel(calls, what="libvirt", timeout=ANSWER_S + 1.0)):
             if isinstance(answer, CommandError):
                 errors[node] = str(answer)
@@ -196,7 +203,8 @@ def _is_root() -> bool:
 
 def _read_identity(host: Host, guest: Resource, known: Mapping[str, GuestDefinition]) -> GuestIdentity:
     """Return by what libvirt knows a guest; nothing if this node cannot tell."""
-    path, domain = definition_path(guest.params), guest.params.get("domain", "")
+    path = definition_path(guest.params)
+    domain = guest.params.get("domain", "")
     definition = known.get(path) or (read_definition(host, path) if guest.params.get("config") else None)
     if definition is not None and not definition.error:
         return GuestIdentity(name=definition.name, uuid=definition.uuid.lower())

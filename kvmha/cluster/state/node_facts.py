@@ -7,6 +7,7 @@ with it.
 from __future__ import annotations
 
 import hashlib
+from typing import TYPE_CHECKING
 
 from kvmha import package_names
 from kvmha.cluster.facts.records import KEPT
@@ -38,7 +39,6 @@ from kvmha.tools.pacemaker import booth_conf, guest_definitions, stonith_admin
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import busctl, systemctl, timedatectl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
     from typing import Any
@@ -54,9 +54,16 @@ MAX_MESSAGE = 300
 """How many letters are kept of what a program says against its configuration."""
 
 UNITS = (
-    "corosync.service", "pacemaker.service", "sbd.service", "libvirt-guests.service", "libvirtd.service",
-    "virtqemud.service", "libvirtd.socket", "virtqemud.socket", "kvmha-survivor.timer",
-)  # fmt: skip
+    "corosync.service",
+    "pacemaker.service",
+    "sbd.service",
+    "libvirt-guests.service",
+    "libvirtd.service",
+    "virtqemud.service",
+    "libvirtd.socket",
+    "virtqemud.socket",
+    "kvmha-survivor.timer",
+)
 
 DEFAULT_PAGE_KIB = 2048
 """The size of huge pages where a definition names none: that of most hosts."""
@@ -75,7 +82,8 @@ def gather_node(
     settings = try_query(why_unknown, "sbd", lambda: sbd.read_settings(host))
     watchdog = try_query(why_unknown, "has_watchdog", lambda: sbd.find_watchdog(host))
     try_query(why_unknown, "corosync_conf", lambda: _test_corosync_conf(host))
-    kept, secrets = query_kept_definitions(host, guests), read_secret_files(host, secret_files)
+    kept = query_kept_definitions(host, guests)
+    secrets = read_secret_files(host, secret_files)
     definitions = tuple(_with_running_state(host, read_definition(host, path, kept)) for path in guests)
     drbd = try_query(why_unknown, "drbd", lambda: read_drbd_conf(host))
     return NodeFacts(
@@ -204,13 +212,19 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
     except ValueError as error:
         return GuestDefinition(path=path, error=f"{path}: {error}")
     return GuestDefinition(
-        path=path, name=identity.name, uuid=identity.uuid, memory_mib=memory.mib or None, digest=_digest(text),
-        claims=claims, open_screens=find_open_screens(xml),
-        is_emulated=accelerator.is_emulated(xml), cpu=parse_cpu(xml),
+        path=path,
+        name=identity.name,
+        uuid=identity.uuid,
+        memory_mib=memory.mib or None,
+        digest=_digest(text),
+        claims=claims,
+        open_screens=find_open_screens(xml),
+        is_emulated=accelerator.is_emulated(xml),
+        cpu=parse_cpu(xml),
         needs=named.replace(
             huge_pages={str(page or DEFAULT_PAGE_KIB): _mib_up(kib) for page, kib in sorted(memory.huge_pages.items())}
         ),
-    )  # fmt: skip
+    )
 
 
 def _with_running_state(host: Host, definition: GuestDefinition) -> GuestDefinition:

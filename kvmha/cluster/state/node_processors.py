@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state.missing_files import URI
 from kvmha.cluster.state.node_report import query_reports
@@ -18,13 +19,13 @@ from kvmha.stored_json import from_plain
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.libvirt.processors import ProcessorQueries
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
     from kvmha.host import Host
 
-PATH, FORMAT = "/var/lib/kvmha/processors.json", 1
+PATH = "/var/lib/kvmha/processors.json"
+FORMAT = 1
 
 TIMEOUT_S = 20.0
 """Seconds for a node: a libvirt that has never run asks QEMU for its abilities first."""

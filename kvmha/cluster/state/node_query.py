@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
 from kvmha.policy.node_facts import NodeFacts, parse_node_facts
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 

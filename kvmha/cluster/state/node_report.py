@@ -10,6 +10,7 @@ import base64
 import contextlib
 import json
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.from_files import guest_facts, with_node_settings
 from kvmha.cluster.facts.records import KEPT, definition_path
@@ -23,7 +24,6 @@ from kvmha.tools.drbd.drbd_conf import DrbdConfError
 from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.pacemaker.cib import node_status, simulated_events
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping, Sequence
 
@@ -32,7 +32,8 @@ if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
     from kvmha.tools.pacemaker.cib import Document, Element
 
-ATTRIBUTE, VERSION = "kvmha-node-facts", 1
+ATTRIBUTE = "kvmha-node-facts"
+VERSION = 1
 
 TIMEOUT_S = 5.0
 

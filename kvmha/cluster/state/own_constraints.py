@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.own_constraints import DISK_COPY, EXCLUSION, MOVE, NEW_DISK, RESTART, SHUTDOWN, STAY, OwnConstraint
 from kvmha.tools.pacemaker.cib import Expression, move_constraint, shutdown_hold
 from kvmha.tools.pacemaker.crm_mon import parse_time
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -15,7 +16,8 @@ if TYPE_CHECKING:
 DATED_PREFIXES = (move_constraint.PREFIX, move_constraint.STAY_PREFIX, shutdown_hold.PREFIX)
 """The ids of those whose rules have an end date."""
 
-EXCLUSION_PREFIX, NEW_DISK_SUFFIX = "drbd-fence-", "-being-made"
+EXCLUSION_PREFIX = "drbd-fence-"
+NEW_DISK_SUFFIX = "-being-made"
 
 
 def read_own_constraints(cib: Cib) -> tuple[OwnConstraint, ...]:
@@ -23,7 +25,8 @@ def read_own_constraints(cib: Cib) -> tuple[OwnConstraint, ...]:
     constraints = []
     moves: dict[str, list[Rule]] = {}
     for location in cib.locations:
-        name, rules = location.resource, location.rules
+        name = location.resource
+        rules = location.rules
         if location.id.startswith(move_constraint.PREFIX):
             moves.setdefault(name, []).extend(rules)
         elif location.id.startswith(move_constraint.STAY_PREFIX):
@@ -46,7 +49,8 @@ def _read_move(resource: str, rules: Sequence[Rule]) -> OwnConstraint:
     if source := _read_node(bans, move_constraint.NOT_EQUAL):
         return OwnConstraint(kind=DISK_COPY, resource=resource, node=source, stopped_until=stopped_until)
     kind = RESTART if any(rule.id.endswith(move_constraint.RESTART_MARK) for rule in rules) else MOVE
-    node, until = _read_node(wishes, "eq"), _read_end(wishes)
+    node = _read_node(wishes, "eq")
+    until = _read_end(wishes)
     return OwnConstraint(kind=kind, resource=resource, node=node, until=until, stopped_until=stopped_until)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import PASSED
@@ -21,7 +22,6 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

@@ -11,6 +11,7 @@
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, CommandTimeout
@@ -20,7 +21,6 @@ from kvmha.policy.drill_gates import GATES, BackupState, DrillContext
 from kvmha.policy.fencing_proof import format_age
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -73,9 +73,14 @@ def read_preconditions(host: Host) -> Preconditions:
 
 
 def override(
-    preconditions: Preconditions, *, prefix: str, window: str = "", backup_command: str = "", backup_file: str = "",
+    preconditions: Preconditions,
+    *,
+    prefix: str,
+    window: str = "",
+    backup_command: str = "",
+    backup_file: str = "",
     backup_age: str = "",
-) -> Preconditions:  # fmt: skip
+) -> Preconditions:
     """Return preconditions with some replaced; ``prefix`` begins the message about an invalid one. Raises UserError."""
     if window and time_window.parse_window(window) is None:
         raise UserError(f"{prefix}window: invalid time: {window} (expected HH:MM-HH:MM, as 22:00-04:00)")
@@ -97,12 +102,15 @@ def gather_surroundings(access: NodeAccess, preconditions: Preconditions, snapsh
     host = access.host
     answers = {node.name: readiness.query_readiness(access, node.name) for node in snapshot.members}
     return DrillContext(
-        here=access.here, now=host.wall_clock(), minute=_minute_of_day(host), window=preconditions.window,
+        here=access.here,
+        now=host.wall_clock(),
+        minute=_minute_of_day(host),
+        window=preconditions.window,
         operations={node: answer.operations for node, answer in answers.items()},
         unreached={node: answer.why for node, answer in answers.items() if answer.why},
         drills={node: answer.drill for node, answer in answers.items() if answer.drill and node != access.here},
         backup=check_backup(host, preconditions, snapshot),
-    )  # fmt: skip
+    )
 
 
 def _minute_of_day(host: Host) -> int:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENT, GUEST_AGENTS, PRIMARY_AGENT
@@ -14,7 +15,6 @@ from kvmha.policy.guest_claims import SAME_ON_NODE
 from kvmha.tools.pacemaker.cib import is_true, kept_stopped, node_status
 from kvmha.tools.pacemaker.cib.values import current_role_name
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -45,8 +45,9 @@ def build_resources(
 ) -> tuple[cluster_snapshot.Resource, ...]:
     """Return the resources with their state; ``shown`` is how the scheduler reads it, None where it shows nothing."""
     instances_by_name: dict[str, list[ResourceStatus]] = {}
-    for instance in shown.resources if shown is not None else ():
-        instances_by_name.setdefault(instance.name.partition(":")[0], []).append(instance)
+    if shown is not None:
+        for instance in shown.resources:
+            instances_by_name.setdefault(instance.name.partition(":")[0], []).append(instance)
     guests = {guest.id: guest for guest in facts.guests}
     took = durations.operation_durations(ran)
     disks = _drbd_disks(facts, cib)
@@ -87,7 +88,8 @@ def _with_taken_ports(facts: Facts, resources: list[cluster_snapshot.Resource]) 
     by_name = {resource.name: resource for resource in resources}
     for conflict in (each for each in facts.conflicts if each.code == SAME_ON_NODE):
         for name, other in ((conflict.guest, conflict.other), (conflict.other, conflict.guest)):
-            missing, taken = by_name[name].missing, f"{conflict.label} ({other} has it)"
+            missing = by_name[name].missing
+            taken = f"{conflict.label} ({other} has it)"
             nodes = {node: (*missing.get(node, ()), taken) for node in by_name[other].nodes}
             by_name[name] = by_name[name].replace(missing={**missing, **nodes})
     return list(by_name.values())
@@ -164,9 +166,11 @@ def resource_kind(agent: str) -> str:
     if agent.startswith("stonith:"):
         return cluster_snapshot.FENCING
     kinds = {
-        cluster_snapshot.GUEST: GUEST_AGENTS, cluster_snapshot.ADDRESS: ADDRESS_AGENTS,
-        cluster_snapshot.REPLICA: DRBD_AGENTS, cluster_snapshot.PRIMARY: (PRIMARY_AGENT,),
-    }  # fmt: skip
+        cluster_snapshot.GUEST: GUEST_AGENTS,
+        cluster_snapshot.ADDRESS: ADDRESS_AGENTS,
+        cluster_snapshot.REPLICA: DRBD_AGENTS,
+        cluster_snapshot.PRIMARY: (PRIMARY_AGENT,),
+    }
     return next((kind for kind, agents in kinds.items() if agent in agents), cluster_snapshot.OTHER)
 
 

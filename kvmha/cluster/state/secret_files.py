@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.policy.node_facts import SecretFile
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.start_objects import SECRETS_FOLDER, secret_path
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -40,14 +40,15 @@ def _read_secret_file(host: Host, path: str) -> SecretFile:
 def read_guest_secrets(host: Host, xml: str) -> dict[str, str]:
     """Return a keyed digest of each secret of libvirt that a definition names, where its value can be read."""
     digests = {}
-    for secret in parse_start_needs(xml).secrets if "secret" in xml else ():
-        try:
-            value = host.read_bytes(secret_path(_find_secret_uuid(host, secret))).strip()
-        except (OSError, ValueError, ElementTree.ParseError):
-            continue
-        # With the name in it, two secrets do not show that they have one value.
-        if digest := keyed_digest(host, f"{secret.label}\n".encode() + value):
-            digests[secret.label] = digest
+    if "secret" in xml:
+        for secret in parse_start_needs(xml).secrets:
+            try:
+                value = host.read_bytes(secret_path(_find_secret_uuid(host, secret))).strip()
+            except (OSError, ValueError, ElementTree.ParseError):
+                continue
+            # With the name in it, two secrets do not show that they have one value.
+            if digest := keyed_digest(host, f"{secret.label}\n".encode() + value):
+                digests[secret.label] = digest
     return digests
 
 

@@ -6,6 +6,7 @@ import contextlib
 import ipaddress
 import re
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.servers import list_configured_servers
 from kvmha.cluster.state.cluster import params_by_definition
@@ -18,7 +19,6 @@ from kvmha.tools.block import block_device
 from kvmha.tools.linux import mountinfo, server_files
 from kvmha.tools.network import network_path
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -70,7 +70,8 @@ def _needs_dns(name: str, listed: Mapping[str, object]) -> bool:
 
 def _find_storage_servers(host: Host, definitions: Iterable[str], texts: Iterable[str]) -> Iterator[str]:
     """Yield the servers of guests' network disks, and of the mounts that have their disks or definitions."""
-    paths, mounts = [path for path in definitions if path.startswith("/")], mountinfo.read(host)
+    paths = [path for path in definitions if path.startswith("/")]
+    mounts = mountinfo.read(host)
     for text in texts:
         # A definition that cannot be parsed has a rule of its own.
         with contextlib.suppress(ValueError):

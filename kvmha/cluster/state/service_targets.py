@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.policy.cluster_snapshot import ADDRESS
 from kvmha.policy.network_links import normalize_address
 from kvmha.tools.network import service_clients, service_probe
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -41,13 +42,14 @@ def find_targets(
 
 
 def _described_services(described: ClusterDescription | None) -> Iterator[ProbeTarget]:
-    for guest in described.guests if described is not None else ():
-        probe = guest.service.probe if guest.service is not None else ""
-        if probe.startswith(("tcp://", "http://")):
-            service = service_probe.parse(probe)
-            yield service_clients.ProbeTarget(
-                name=guest.name, kind=service_clients.SERVICE, address=service.host, port=service.port
-            )
+    if described is not None:
+        for guest in described.guests:
+            probe = guest.service.probe if guest.service is not None else ""
+            if probe.startswith(("tcp://", "http://")):
+                service = service_probe.parse(probe)
+                yield service_clients.ProbeTarget(
+                    name=guest.name, kind=service_clients.SERVICE, address=service.host, port=service.port
+                )
 
 
 def _address_targets(addresses: Mapping[str, str]) -> Iterator[ProbeTarget]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.cluster import build_snapshot, gather_snapshot
 from kvmha.errors import UserError
@@ -9,7 +11,6 @@ from kvmha.host import CommandError
 from kvmha.policy import stopped_resources
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot

@@ -6,13 +6,13 @@ Each node publishes its faults in a private attribute, which needs no file.
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import base64
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.policy import update_run
 from kvmha.tools.pacemaker.cib import own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.update_run import UpdateRun
     from kvmha.tools.pacemaker.cib import Cib, Element

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.policy.host_facts import WriteLatency
 from kvmha.tools.block import fio
 from kvmha.tools.linux import mountinfo
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 

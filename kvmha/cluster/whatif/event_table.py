@@ -2,12 +2,26 @@
 
 from __future__ import annotations
 
-NODE, RESOURCE, SIZE, LINK, SERVER_ROOM = "NODE", "RESOURCE", "SIZE", "LINK", "ROOM"
+NODE = "NODE"
+RESOURCE = "RESOURCE"
+SIZE = "SIZE"
+LINK = "LINK"
+SERVER_ROOM = "ROOM"
 
-KILL, CUT, STANDBY, ONLINE = "kill", "cut", "standby", "online"
-FAIL_FENCING, MIGRATE, ADD_GUEST, FAIL = "fail-fencing", "migrate", "add-guest", "fail"
-LINK_LOST, LOSE_STORAGE, LOSE_DEVICE, LOSE_QUORUM = "link", "lose-storage", "lose-device", "lose-quorum"
-LOSE_ROOM, THEN = "lose-room", "then"
+KILL = "kill"
+CUT = "cut"
+STANDBY = "standby"
+ONLINE = "online"
+FAIL_FENCING = "fail-fencing"
+MIGRATE = "migrate"
+ADD_GUEST = "add-guest"
+FAIL = "fail"
+LINK_LOST = "link"
+LOSE_STORAGE = "lose-storage"
+LOSE_DEVICE = "lose-device"
+LOSE_QUORUM = "lose-quorum"
+LOSE_ROOM = "lose-room"
+THEN = "then"
 UNPLUG = "unplug"
 
 EVENTS = {

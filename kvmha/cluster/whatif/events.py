@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from itertools import combinations
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.whatif.event_table import (
     CUT,
@@ -37,7 +38,6 @@ from kvmha.policy.failover import FailureEvent
 from kvmha.policy.units import MIB, TIB, parse_size
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -74,7 +74,8 @@ def parse(event_words: Sequence[str], snapshot: ClusterSnapshot) -> tuple[tuple[
                 f'no such event: {word} (events: {", ".join(EVENTS)}; put "then" between events that follow each other)'
             )
         names, _ = EVENTS[word]
-        values, left = tuple(left[: len(names)]), left[len(names) :]
+        values = tuple(left[: len(names)])
+        left = left[len(names) :]
         if len(values) < len(names) or any(value in EVENTS or value == THEN for value in values):
             raise UserError(f"{word}: {' and '.join(names)} missing (such as: {word} {' '.join(names)})")
         event = Event(word=word, values=values)

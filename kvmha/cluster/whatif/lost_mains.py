@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import failover
 from kvmha.policy.failover import ERROR, NOTE, Caution
 from kvmha.policy.formats import format_duration
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import decision_journal
 from kvmha.cluster.state import cluster_source
 from kvmha.cluster.whatif.simulation import Simulation
@@ -10,7 +12,6 @@ from kvmha.policy.failover import ERROR
 from kvmha.policy.whatif_answer import STAYS
 from kvmha.tools.pacemaker import crm_simulate
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -35,8 +36,11 @@ def _record_decision(host: Host, event_words: Sequence[str], simulation: Simulat
     alarms = [caution for phase in answer.phases for caution in phase.cautions if caution.severity == ERROR]
     affected = {fate.name for phase in answer.phases for fate in phase.fates if fate.how != STAYS}
     decision_journal.record(
-        host, "whatif", {"asked": tuple(simulation.asked), "bandwidth": simulation.bandwidth}, answer.phases,
+        host,
+        "whatif",
+        {"asked": tuple(simulation.asked), "bandwidth": simulation.bandwidth},
+        answer.phases,
         subject=f"what if {' '.join(event_words)}",
         summary=f"{alarms[0].subject}: {alarms[0].said}" if alarms else f"{len(affected)} affected, all recovered",
         guests=sorted(affected),
-    )  # fmt: skip
+    )

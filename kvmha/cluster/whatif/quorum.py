@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import decision_journal
 from kvmha.cluster.facts.from_files import ring_facts
 from kvmha.cluster.facts.quorum_settings import quorum_settings
@@ -13,7 +15,6 @@ from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Any
@@ -61,14 +62,20 @@ def judge_partitions(
     running = None if conf_path or partitions or is_cold else _query_votes(host)
     is_cold = is_cold or (running is not None and running.is_waiting)
     inputs: dict[str, Any] = {
-        "settings": settings, "parts": parts, "device_alive": is_device_alive is not False, "is_cold": is_cold,
-    }  # fmt: skip
+        "settings": settings,
+        "parts": parts,
+        "device_alive": is_device_alive is not False,
+        "is_cold": is_cold,
+    }
     judgement = quorum.judge_split(**inputs)
     decision_journal.record(
-        host, "quorum", inputs, judgement,
+        host,
+        "quorum",
+        inputs,
+        judgement,
         subject=f"quorum of {' | '.join(','.join(part) for part in parts)}",
         summary=judgement.rules.refusal or "; ".join(format_verdict(verdict) for verdict in judgement.parts),
-    )  # fmt: skip
+    )
     return QuorumAnswer(judgement=judgement, running=running)
 
 

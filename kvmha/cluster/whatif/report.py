@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.failover import ERROR
 from kvmha.policy.formats import format_seconds
 from kvmha.policy.stopped_resources import NOT_STARTED
 from kvmha.policy.whatif_answer import DOWN, HELD, STARTS, STAYS, STOPS, TWICE
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -70,7 +71,8 @@ def format_fates(phase: Phase) -> Iterator[str]:
 
 
 def _format_fate(fate: Fate) -> str:
-    before, after = " ".join(fate.before) or "nowhere", " ".join(fate.after) or "nowhere"
+    before = " ".join(fate.before) or "nowhere"
+    after = " ".join(fate.after) or "nowhere"
     if fate.how in (HELD, TWICE):
         return f"{fate.how}: {fate.said}"
     if fate.how in (STOPS, DOWN):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.whatif import event_table, events, lost_mains
 from kvmha.host import CommandTimeout
@@ -16,7 +17,6 @@ from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import simulated_events
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
@@ -50,10 +50,20 @@ class Simulation:
     """
 
     def __init__(
-        self, host: Host, text: str, *, read: Callable[[str, str], ClusterSnapshot], folder: str, bandwidth: float,
+        self,
+        host: Host,
+        text: str,
+        *,
+        read: Callable[[str, str], ClusterSnapshot],
+        folder: str,
+        bandwidth: float,
         now: crm_simulate.Transition | None = None,
-    ) -> None:  # fmt: skip
-        self.host, self.text, self.read, self.folder, self.bandwidth = host, text, read, folder, bandwidth
+    ) -> None:
+        self.host = host
+        self.text = text
+        self.read = read
+        self.folder = folder
+        self.bandwidth = bandwidth
         self.now = now
         self.scheduler_s = 0.0
         self.status = ""
@@ -253,17 +263,21 @@ def _link_cautions(phase: Sequence[Event], snapshot: ClusterSnapshot, before: tu
         node, number = event.values
         left = events.remaining_links(node, (*before, *struck), snapshot)
         if left is None:
-            message, severity = "unknown whether another link is left (no corosync.conf)", WARNING
+            message = "unknown whether another link is left (no corosync.conf)"
+            severity = WARNING
         elif left:
-            message, severity = f"{len(left)} more left, corosync switches over and nothing moves", NOTE
+            message = f"{len(left)} more left, corosync switches over and nothing moves"
+            severity = NOTE
         else:
-            message, severity = "no other link left, the node is isolated", ERROR
+            message = "no other link left, the node is isolated"
+            severity = ERROR
         cautions.append(Caution(code="link", severity=severity, subject=node, said=f"link {number}: {message}"))
-    for pair in events.separated_pairs((*before, *struck), snapshot) if struck else ():
-        message = "no link in common"
-        if len(snapshot.members) > 2:
-            message += "; corosync needs all nodes to reach each other, so the outcome is not predicted"
-        cautions.append(Caution(code="link", severity=ERROR, subject=" and ".join(pair), said=message))
+    if struck:
+        for pair in events.separated_pairs((*before, *struck), snapshot):
+            message = "no link in common"
+            if len(snapshot.members) > 2:
+                message += "; corosync needs all nodes to reach each other, so the outcome is not predicted"
+            cautions.append(Caution(code="link", severity=ERROR, subject=" and ".join(pair), said=message))
     return cautions
 
 

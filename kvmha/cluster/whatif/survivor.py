@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import decision_journal
 from kvmha.cluster.state import cluster_source
 from kvmha.nodes import own_name
@@ -11,7 +13,6 @@ from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import fence_delay
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.state.cluster_source import ClusterFiles, Source
     from kvmha.host import Host
@@ -51,7 +52,8 @@ def is_coordinator(host: Host) -> bool:
 
 def write_delays(host: Host, plan: SurvivorPlan) -> None:
     """Write the delays. Raises ClusterChanged if the cluster has changed since the decision."""
-    survival, before = plan.decision, cib_reader.load(plan.source.text).root
+    survival = plan.decision
+    before = cib_reader.load(plan.source.text).root
 
     def edit(root: Element) -> None:
         if _membership(root) != _membership(before) or root.get("epoch") != before.get("epoch"):
@@ -60,9 +62,13 @@ def write_delays(host: Host, plan: SurvivorPlan) -> None:
 
     cib_reader.apply_edit(host, edit)
     decision_journal.record(
-        host, "survivor", {"snapshot": plan.snapshot}, survival,
-        subject=f"survivor {survival.choice.node if survival.choice is not None else 'none'}", summary=survival.said,
-    )  # fmt: skip
+        host,
+        "survivor",
+        {"snapshot": plan.snapshot},
+        survival,
+        subject=f"survivor {survival.choice.node if survival.choice is not None else 'none'}",
+        summary=survival.said,
+    )
 
 
 def _membership(root: Element) -> list[dict[str, str]]:

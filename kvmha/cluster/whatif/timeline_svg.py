@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import cannot_write
 from kvmha.tools import xml_text
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.action_times import PlanMoment
     from kvmha.policy.whatif_answer import Answer, Phase
 
-ROW, LEFT, WIDTH, TOP = 22, 260, 620, 46
+ROW = 22
+LEFT = 260
+WIDTH = 620
+TOP = 46
 COLOURS = {"lost": "#b03030", "fence": "#c06010", "start": "#2f7d32", "stop": "#707070", "move away": "#2060a0"}
 
 
@@ -25,7 +29,8 @@ def write(host: Host, path: str, answer: Answer) -> None:
 
 def svg(answer: Answer) -> str:
     """Return the image of an answer, its phases below each other."""
-    parts, height = [], 0
+    parts = []
+    height = 0
     for phase in answer.phases:
         drawn, taken = _phase(phase, height)
         parts.append(drawn)
@@ -33,9 +38,13 @@ def svg(answer: Answer) -> str:
     width = LEFT + WIDTH + 80
     paper = xml_text.element("rect", width=width, height=height, fill="#ffffff")
     return xml_text.svg(
-        paper + "".join(parts), width=width, height=height, viewBox=f"0 0 {width} {height}", font_family="sans-serif",
+        paper + "".join(parts),
+        width=width,
+        height=height,
+        viewBox=f"0 0 {width} {height}",
+        font_family="sans-serif",
         font_size=13,
-    )  # fmt: skip
+    )
 
 
 def _phase(phase: Phase, top: int) -> tuple[str, int]:
@@ -59,8 +68,10 @@ def _row(moment: PlanMoment, y: int, end: float) -> str:
     label = _text(10, y + 15, f"{moment.what} {moment.subject}{where}")
     if moment.begins is None or moment.ends is None:
         return label + _text(LEFT, y + 15, "never", colour="#b03030")
-    first, last = moment.begins.usual_s, moment.ends.usual_s
-    x, width = LEFT + WIDTH * first / end, max(WIDTH * (last - first) / end, 3)
+    first = moment.begins.usual_s
+    last = moment.ends.usual_s
+    x = LEFT + WIDTH * first / end
+    width = max(WIDTH * (last - first) / end, 3)
     colour = COLOURS.get(moment.what, "#506080")
     bar = xml_text.element("rect", x=f"{x:.1f}", y=y + 4, width=f"{width:.1f}", height=ROW - 8, fill=colour)
     return label + bar + _text(x + width + 4, y + 15, f"{last:.1f}", size=11)

@@ -9,19 +9,21 @@ from __future__ import annotations
 
 import ipaddress
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.features.adopt.differences import SHELL_TRUE, name_differences
 from kvmha.record import Record
 from kvmha.resources.floating_ip.params import PARAMS as ADDRESS_PARAMS
 from kvmha.resources.virtual_domain.params import PARAMS as GUEST_PARAMS
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from kvmha.ocf.spec import Param
 
-GUEST, ADDRESS, REPLICA = "VirtualDomain", "FloatingIP", "DRBD"
+GUEST = "VirtualDomain"
+ADDRESS = "FloatingIP"
+REPLICA = "DRBD"
 
 KVMHA_AGENTS = {
     "ocf:heartbeat:VirtualDomain": f"ocf:kvmha:{GUEST}",

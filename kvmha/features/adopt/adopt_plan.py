@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_parameters, adopt_utilization
@@ -12,7 +13,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker.cib import editor, own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 ADOPTING = "kvmha-adopt"
 """The meta attribute that marks a resource as being adopted, and the end of that block's id."""
 
-TO_KVMHA, TO_SHELL = "forth", "back"
+TO_KVMHA = "forth"
+TO_SHELL = "back"
 
 
 class Swap(Record):
@@ -82,9 +83,13 @@ def monitor_id(resource: str) -> str:
 
 
 def make_plan(
-    live: cib.Cib, names: tuple[str, ...], direction: str, parameter_names: ParameterNames,
-    originals: Mapping[str, tuple[str, Mapping[str, str]]], utilization: Mapping[str, Mapping[str, str]] | None = None,
-) -> AdoptPlan:  # fmt: skip
+    live: cib.Cib,
+    names: tuple[str, ...],
+    direction: str,
+    parameter_names: ParameterNames,
+    originals: Mapping[str, tuple[str, Mapping[str, str]]],
+    utilization: Mapping[str, Mapping[str, str]] | None = None,
+) -> AdoptPlan:
     """Return the plan for these resources, or for all that can be adopted if none is named. Raises UserError.
 
     ``parameter_names`` returns the names of an agent's parameters, None for one that is not installed. ``originals``
@@ -121,9 +126,12 @@ def _refuse_unknown_resources(live: cib.Cib, names: tuple[str, ...], agents: Map
 
 
 def _plan_swap(
-    live: cib.Cib, resource: cib.Resource, direction: str, parameter_names: ParameterNames,
+    live: cib.Cib,
+    resource: cib.Resource,
+    direction: str,
+    parameter_names: ParameterNames,
     originals: Mapping[str, tuple[str, Mapping[str, str]]],
-) -> Swap:  # fmt: skip
+) -> Swap:
     agents = adopt_parameters.KVMHA_AGENTS if direction == TO_KVMHA else adopt_parameters.SHELL_AGENTS
     is_done = resource.agent in agents.values()
     old_agent = dict(zip(agents.values(), agents))[resource.agent] if is_done else resource.agent
@@ -175,9 +183,12 @@ def _with_utilization(
 
 
 def _translate(
-    live: cib.Cib, resource: cib.Resource, direction: str, parameter_names: ParameterNames,
+    live: cib.Cib,
+    resource: cib.Resource,
+    direction: str,
+    parameter_names: ParameterNames,
     originals: Mapping[str, tuple[str, Mapping[str, str]]],
-) -> adopt_parameters.Translation:  # fmt: skip
+) -> adopt_parameters.Translation:
     clone = _clone_meta(live, resource)
     own_names = parameter_names(adopt_parameters.KVMHA_AGENTS.get(resource.agent, resource.agent)) or frozenset()
     if direction == TO_KVMHA:

@@ -14,6 +14,7 @@ the next run, on any node and in either direction, goes on from there.
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import guest_processes
 from kvmha.features.adopt import adopt_parameters, adopt_plan
@@ -26,7 +27,6 @@ from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
@@ -219,9 +219,10 @@ class Adoption:
                 if result.rc != node_status.PENDING
             }
             missing = {
-                (node, name) for node, name in missing if (node, name) not in by_node_and_resource
-                or by_node_and_resource[node, name].agent != agents[name]
-            }  # fmt: skip
+                (node, name)
+                for node, name in missing
+                if (node, name) not in by_node_and_resource or by_node_and_resource[node, name].agent != agents[name]
+            }
             if not missing:
                 break
         else:

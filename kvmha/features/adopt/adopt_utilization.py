@@ -7,20 +7,26 @@ offers, for Pacemaker would stop it for good.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.tools.pacemaker import cib
 
-MEMORY, HOST_MEMORY, CPU = "hv_memory", "host_memory", "cpu"
+MEMORY = "hv_memory"
+HOST_MEMORY = "host_memory"
+CPU = "cpu"
 
-AUTOSET_PARAMETERS = {CPU: "autoset_utilization_cpu", HOST_MEMORY: "autoset_utilization_host_memory",
-           MEMORY: "autoset_utilization_hv_memory"}  # fmt: skip
+AUTOSET_PARAMETERS = {
+    CPU: "autoset_utilization_cpu",
+    HOST_MEMORY: "autoset_utilization_host_memory",
+    MEMORY: "autoset_utilization_hv_memory",
+}
 """By attribute that the agent writes, the parameter that turns that on."""
 
 FALSE_VALUES = ("0", "no", "false", "off")
@@ -42,7 +48,9 @@ def autoset_values(resource: cib.Resource) -> dict[str, str]:
 
 def to_kvmha(live: cib.Cib, resource: cib.Resource, params: Mapping[str, str]) -> GuestUtilization:
     """Return the utilization of a guest of the shell agent for kvmha's agent, with that agent's ``params``."""
-    values, new_params, notes = autoset_values(resource), dict(params), []
+    values = autoset_values(resource)
+    new_params = dict(params)
+    notes = []
     if not 0 < _largest_capacity(live, HOST_MEMORY) < UNCOUNTED:
         memory = values.pop(HOST_MEMORY, "")
         if memory and MEMORY not in values:
@@ -66,15 +74,20 @@ def to_kvmha(live: cib.Cib, resource: cib.Resource, params: Mapping[str, str]) -
 
 
 def to_shell(
-    live: cib.Cib, resource: cib.Resource, params: Mapping[str, str], parameter_names: frozenset[str],
+    live: cib.Cib,
+    resource: cib.Resource,
+    params: Mapping[str, str],
+    parameter_names: frozenset[str],
     before: Mapping[str, str] | None,
-) -> GuestUtilization:  # fmt: skip
+) -> GuestUtilization:
     """Return the utilization of a guest of kvmha's agent for the shell agent, with that agent's ``params``.
 
     ``before`` is what the guest had before its adoption, and gets back unless it was changed since; None if this node
     does not know it.
     """
-    values, new_params, notes = autoset_values(resource), dict(params), []
+    values = autoset_values(resource)
+    new_params = dict(params)
+    notes = []
     if before is not None and all(values.get(name, value) == value for name, value in before.items()):
         values = dict(before)
     for name, parameter in AUTOSET_PARAMETERS.items():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import guest_processes
 from kvmha.features.adopt import adopt_plan, adopt_steps
@@ -13,7 +14,6 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.adopt.adopt_plan import AdoptPlan
     from kvmha.host import Host

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.host import CommandError
@@ -18,7 +19,6 @@ from kvmha.resources.virtual_domain import definition, validation
 from kvmha.tools import ssh
 from kvmha.tools.pacemaker import crm_resource
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.adopt.adopt_plan import Swap
     from kvmha.features.adopt.start_places import StartPlaces
@@ -70,10 +70,11 @@ class StartProof:
 
     def _read_definition(self, swap: Swap, nodes: list[str]) -> str:
         """Return a guest's definition from the first node that has it; empty if there is none."""
-        for node in nodes if swap.is_guest else ():
-            if self._places.is_online(node) and node not in self._silent:
-                with contextlib.suppress(CommandError):
-                    return self._access.run(node, "cat", swap.new_params["config"], timeout=TIMEOUT_S).out
+        if swap.is_guest:
+            for node in nodes:
+                if self._places.is_online(node) and node not in self._silent:
+                    with contextlib.suppress(CommandError):
+                        return self._access.run(node, "cat", swap.new_params["config"], timeout=TIMEOUT_S).out
         return ""
 
     def _query_kvmha_agent(self, swap: Swap, xml: str, node: str) -> Verdict:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.actions.admission import conflicts, definition, limits, node_objections, room_check, safety, same_things
@@ -27,7 +28,6 @@ from kvmha.tools.pacemaker.cib import definition_changes, pool_disks
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.cib.difference import CHANGE as CHANGED
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
@@ -70,7 +70,8 @@ def read_wanted(host: Host, path: str) -> WantedCluster:
     text = cluster_yaml.read_text(host, path)
     described = cluster_yaml.parse_complete(host, text, path)
     definitions = read_definitions(host, described, path, find_author(host))
-    live, still_open = apply_plan.read_live_cib(host) if described.guests else None, set[str]()
+    live = apply_plan.read_live_cib(host) if described.guests else None
+    still_open = set[str]()
     if live is not None:
         described, still_open = drbd_ties.keep_open_disks(host, described, cib.parse(live))
     wanted = apply_plan.render_wanted(described)
@@ -137,9 +138,12 @@ def _admit(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOpt
     objections: tuple[str, ...] = ()
     if plan.is_there and not plan.refused and plan.comparison.to_do():
         change = room_check.ConfigurationChange(
-            before=plan.before, after=plan.result, subject=f"cluster apply {wanted.description.cluster}",
-            is_overridden=goes_on, is_dry_run=options.is_dry_run,
-        )  # fmt: skip
+            before=plan.before,
+            after=plan.result,
+            subject=f"cluster apply {wanted.description.cluster}",
+            is_overridden=goes_on,
+            is_dry_run=options.is_dry_run,
+        )
         objections = room_check.find_objections(host, change)
     if goes_on:
         _log_overridden("cluster apply --override", [*lacks, *objections])
@@ -151,10 +155,14 @@ def _admit(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOpt
 def carry_out(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOptions) -> Applied:
     """Carry out a plan that is not refused, and wait until the cluster is idle. Raises ApplyError."""
     run = apply_steps.ApplyRun(
-        host, wanted, options.progress, overwrite=options.overwrite, allows_restart=options.allows_restart,
+        host,
+        wanted,
+        options.progress,
+        overwrite=options.overwrite,
+        allows_restart=options.allows_restart,
         overrides_check=options.overrides_check,
         predict_stranded=functools.partial(stopped_resources.predict_stopped, host),
-    )  # fmt: skip
+    )
     with _claim_guests(host, plan):
         manual_steps = run.run(plan)
     return Applied(manual_steps=manual_steps, stopped=_wait_for_start(host, wanted, options.progress))
@@ -219,18 +227,21 @@ def _find_node_objections(
     if plan.comparison.to_do():
         yield from conflicts.find_objections(host, plan.before, plan.result or _first_cib(wanted), warn=warn)
     if plan.is_there and plan.result and any(guest.options for guest in wanted.description.guests):
-        before, after = cib.parse(plan.before), cib.parse(plan.result)
+        before = cib.parse(plan.before)
+        after = cib.parse(plan.result)
         yield from safety.find_refused_options(host, wanted.description.guests, before, after)
     if not guests:
         return
     allowed = {guest.name: guest.nodes for guest in wanted.description.guests}
     if plan.is_there:
         status = safety.query_status(host)
-        here, online = safety.own_node(host, status), safety.list_online(status)
+        here = safety.own_node(host, status)
+        online = safety.list_online(status)
     else:
         online = tuple(node.name for node in wanted.description.nodes)
         here = own_name(host, online)
-    stored, unreachable = _definitions_after(wanted, plan), set[str]()
+    stored = _definitions_after(wanted, plan)
+    unreachable = set[str]()
     for guest in guests:
         new = definition.parse(stored[definition_changes.kept_domain(guest)].xml, guest.id)
         params = {name.partition(".")[2]: value for name, value in guest.fields.items() if name.startswith("params.")}

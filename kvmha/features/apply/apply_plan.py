@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role, render
 from kvmha.errors import UserError
@@ -21,7 +22,6 @@ from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
@@ -171,7 +171,8 @@ def make_plan(
     if converts:
         before = before.edited(lambda root: conversion.edit(root, wanted.description))
     live = before.records
-    comparison, backup = compare(host, wanted, live, overwrite), find_difference(wanted.description, live)
+    comparison = compare(host, wanted, live, overwrite)
+    backup = find_difference(wanted.description, live)
     _refuse_unknown_items(comparison, overwrite)
     if text is None:
         return ApplyPlan(comparison=comparison, is_there=False, disturbed=(), refused=(), backup=backup)
@@ -248,7 +249,8 @@ def _find_disturbed(host: Host, before: str, result: str) -> tuple[PlannedChange
     }
     expected = {(change.action, change.subject) for change in crm_simulate.simulate(host, before).disruptions()}
     # A role that joins the others of its guest, or that the guest takes over, interrupts nothing.
-    roles, held = primary_role.list_primaries(cib.parse(before)), primary_role.list_held(cib.parse(result)).values()
+    roles = primary_role.list_primaries(cib.parse(before))
+    held = primary_role.list_held(cib.parse(result)).values()
     expected |= {("stop" if disk in held else "migrate", role) for role, disk in roles.items()}
     return tuple(
         change

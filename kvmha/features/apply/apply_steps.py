@@ -8,6 +8,8 @@ can simply be repeated.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import cluster_yaml, stored_description
 from kvmha.cluster.description.configuration.fence_devices import SBD_DEVICE
 from kvmha.features.apply import apply_plan, conversion, corosync_items, fence_trial, new_cluster
@@ -17,7 +19,6 @@ from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
 from kvmha.tools.pacemaker.cib import kept_stopped
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
@@ -43,9 +44,16 @@ class ApplyRun:
     """Carry out an apply plan; ``progress`` gets each step before it is taken."""
 
     def __init__(
-        self, host: Host, wanted: WantedCluster, progress: Callable[[str], None], *, overwrite: Collection[str] = (),
-        allows_restart: bool = False, overrides_check: bool = False, predict_stranded: PredictStranded | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        host: Host,
+        wanted: WantedCluster,
+        progress: Callable[[str], None],
+        *,
+        overwrite: Collection[str] = (),
+        allows_restart: bool = False,
+        overrides_check: bool = False,
+        predict_stranded: PredictStranded | None = None,
+    ) -> None:
         self._host = host
         self._wanted = wanted
         self._report_progress = progress

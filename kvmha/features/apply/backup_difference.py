@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import stored_description
 from kvmha.errors import UserError
 from kvmha.record import plain
 from kvmha.tools.pacemaker.cib.configuration_items import Item
 from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, Difference, FieldChange
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any

@@ -8,6 +8,7 @@ from __future__ import annotations
 import ipaddress
 import os
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description.host_network import certificate_names
 from kvmha.errors import UserError, cannot_read
@@ -15,7 +16,6 @@ from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.host import CommandError
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -26,9 +26,11 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 120.0
 
-KEY, AUTHORITY = "ca-key.pem", "ca-cert.pem"
-OWN_AUTHORITY, OWN_CERTIFICATE = "etc/pki/CA/cacert.pem", "etc/pki/libvirt/servercert.pem"
-"""Names in the folder of certificates.sh, and in the folder of each node there."""
+KEY = "ca-key.pem"
+AUTHORITY = "ca-cert.pem"
+# Names in the folder of certificates.sh, and in the folder of each node there.
+OWN_AUTHORITY = "etc/pki/CA/cacert.pem"
+OWN_CERTIFICATE = "etc/pki/libvirt/servercert.pem"
 
 REPLACE_ALL = "--replace-certificates gives all hosts new ones"
 
@@ -64,7 +66,8 @@ def plan_certificates(
     """Return which hosts need a certificate. Raises UserError if none can be made that the other hosts would trust."""
     if description.migration.transport != "tls":
         return CertificatePlan(folder=folder)
-    names, authority = certificate_names(description), _read(host, f"{folder}/{AUTHORITY}")
+    names = certificate_names(description)
+    authority = _read(host, f"{folder}/{AUTHORITY}")
     has_key = bool(_read(host, f"{folder}/{KEY}"))
     equipped = {node: survey for node, survey in surveys.items() if survey.certificate and survey.authority}
     if replaces_all:
@@ -94,7 +97,8 @@ def plan_certificates(
 
 def install_certificates(shell: RootShell, plan: CertificatePlan, script: str, progress: Callable[[str], None]) -> None:
     """Make what the folder lacks by the rendered script, and give each host its own. Raises ApplyError."""
-    host, folder = shell.host, plan.folder
+    host = shell.host
+    folder = plan.folder
     if plan.stale:
         progress(f"make the certificates of {', '.join(plan.stale)} in {folder}")
         try:

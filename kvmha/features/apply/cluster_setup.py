@@ -5,6 +5,8 @@ Each step finds out whether it has been taken, so an interrupted run continues w
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description.cluster_yaml import is_pair
 from kvmha.errors import UserError
 from kvmha.features.apply import (
@@ -24,7 +26,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -78,7 +79,8 @@ def _prepare_hosts(hosts: HostPreparation, certificate_plan: CertificatePlan) ->
 
 def _membership_errors(hosts: HostPreparation, path: str) -> Iterator[str]:
     """Yield why a cluster that is in use cannot be brought up to date from here."""
-    here, members = hosts.shell.here, hosts.list_hosts(MEMBER)
+    here = hosts.shell.here
+    members = hosts.list_hosts(MEMBER)
     listed = find_nodes(hosts.surveys[members[0]].conf)
     for name in hosts.shell.names:
         mark = hosts.surveys[name].joins
@@ -106,7 +108,8 @@ def admit(host: Host, wanted: WantedCluster, options: ApplyOptions) -> ApplyPlan
 
 def _start_cluster(hosts: HostPreparation, wanted: WantedCluster) -> None:
     """Start a cluster that is not in use yet on all hosts."""
-    host, names = hosts.shell.host, hosts.shell.names
+    host = hosts.shell.host
+    names = hosts.shell.names
     hosts.authenticate_pcs()
     quorum_device.install_certificates(hosts)
     hosts.enable_sbd(names)
@@ -125,7 +128,8 @@ def _start_cluster(hosts: HostPreparation, wanted: WantedCluster) -> None:
 
 def apply_and_prove(hosts: HostPreparation, wanted: WantedCluster) -> SetupResult:
     """Apply the description to the cluster, which runs now, and test its fencing. Raises ApplyError."""
-    host, options = hosts.shell.host, hosts.options
+    host = hosts.shell.host
+    options = hosts.options
     plan = apply_description.plan_wanted(host, wanted, options.overwrite)
     reason = apply_description.find_refusal(host, wanted, plan, options) if plan.is_there else crm_mon.NO_CLUSTER
     if reason:

@@ -7,6 +7,7 @@ that has left the configuration hands its role to the running guest, and the gue
 from __future__ import annotations
 
 import copy
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import operate
@@ -37,7 +38,6 @@ from kvmha.tools.pacemaker.cib import (
     stale_history,
 )
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -48,7 +48,8 @@ if TYPE_CHECKING:
 
 VERB = "drbd convert"
 
-QUERY_TIMEOUT_S, IDLE_TIMEOUT_S = 30.0, 300.0
+QUERY_TIMEOUT_S = 30.0
+IDLE_TIMEOUT_S = 300.0
 
 RESTING_WORKS = ("", "remove", "site")
 """What the record of a pool's disk may say for weeks."""
@@ -89,7 +90,8 @@ def convert(
     """Claim the guests, check, convert, and wait for the cluster. Raises UserError, CommandError."""
     guests = tuple(primary_role.list_ties(query_cluster(host).records))
     with operate(host, VERB, *guests, is_dry_run=is_dry_run) as operation:
-        live, status = query_cluster(host), safety.query_status(host)
+        live = query_cluster(host)
+        status = safety.query_status(host)
         safety.refuse_without_majority(host, status)
         _refuse([*_node_errors(host, status), *_state_errors(live.records, status)])
         _check_and_edit(host, described, live.copy_tree())
@@ -135,7 +137,8 @@ def _check_and_edit(host: Host, described: ClusterDescription, root: Element) ->
 def _node_errors(host: Host, status: ClusterStatus) -> Iterator[str]:
     """Yield the nodes that are away, or that may have an agent which does not know the new form."""
     members = [node for node in status.nodes if node.kind in ("", "member")]
-    here, reports = safety.own_node(host, status), node_report.query_reports(host, [node.name for node in members])
+    here = safety.own_node(host, status)
+    reports = node_report.query_reports(host, [node.name for node in members])
     for node in members:
         if not node.is_online:
             yield f"{node.name}: offline, and it may have an earlier kvmha (start it first)"
@@ -173,7 +176,8 @@ def _state_errors(live: Cib, status: ClusterStatus) -> Iterator[str]:
 
 def _work_errors(before: Document) -> Iterator[str]:
     """Yield what is under way, or was interrupted."""
-    live, root = before.records, before.root
+    live = before.records
+    root = before.root
     own = {*primary_role.list_ties(live), *primary_role.list_primaries(live)}
     for each in node_status.operation_results(root):
         if each.resource in own and each.rc == node_status.PENDING and not each.interval_ms:
@@ -196,7 +200,8 @@ def _configuration_errors(before: Document) -> Iterator[str]:
     live = before.records
     primaries = primary_role.list_primaries(live)
     for role, disk in primaries.items():
-        primary, replica = live.resource(role), live.resource(drbd_device_id(disk))
+        primary = live.resource(role)
+        replica = live.resource(drbd_device_id(disk))
         assert primary is not None
         if primary.parent or replica is None or replica.parent != drbd_clone_id(disk):
             yield f"{role}: differs from what cluster.yaml creates (expected in no group, beside {drbd_clone_id(disk)})"
@@ -231,7 +236,8 @@ def _configuration_errors(before: Document) -> Iterator[str]:
 
 def _is_own(item: configuration_items.Item, live: Cib) -> bool:
     """Tell whether cluster.yaml makes a constraint about a DRBDPrimary, for a guest that can hold disks itself."""
-    primaries, ties = primary_role.list_primaries(live), primary_role.list_ties(live)
+    primaries = primary_role.list_primaries(live)
+    ties = primary_role.list_ties(live)
     role = next(name for name in item.refers if name in primaries)
     others = [name for name in item.refers if name not in primaries]
     if item.kind != configuration_items.CONSTRAINT or len(item.refers) > 2:
@@ -251,7 +257,8 @@ def _is_own(item: configuration_items.Item, live: Cib) -> bool:
 def edit(root: Element, described: ClusterDescription) -> None:
     """Convert a configuration. Whatever else was changed by hand stays, and still counts as that."""
     before = cib.read_records(root)
-    primaries, ties = primary_role.list_primaries(before), primary_role.list_ties(before)
+    primaries = primary_role.list_primaries(before)
+    ties = primary_role.list_ties(before)
     gone = [
         item.id for item in configuration_items.items(before).values() if primaries.keys() & {item.id, *item.refers}
     ]
@@ -261,7 +268,8 @@ def edit(root: Element, described: ClusterDescription) -> None:
     described = primary_role.with_form(described, GUEST)
     guests = [each for each in live_description.list_guests(before) if primaries and each.name in ties]
     wanted = cib.load(render.render_guests(described.replace(guests=tuple(guests)))).root
-    digests, made = applied_digests.read(before), []
+    digests = applied_digests.read(before)
+    made = []
     for guest in guests:
         _change_guest(root, before, guest.name, guest.disks, described)
         for constraint in disk_constraints(guest, described):
@@ -274,7 +282,8 @@ def edit(root: Element, described: ClusterDescription) -> None:
 
 def _change_guest(root: Element, live: Cib, name: str, disks: tuple[str, ...], described: ClusterDescription) -> None:
     """Name a guest's disks, give its start the time to promote them, and let it stay after a failed migration."""
-    element, resource = editor.require_element(root, name), live.resource(name)
+    element = editor.require_element(root, name)
+    resource = live.resource(name)
     assert resource is not None
     stale_history.remove_probe_copy(root, name)
     named = {*disks, *primary_role.list_named(resource)}
@@ -285,5 +294,6 @@ def _change_guest(root: Element, live: Cib, name: str, disks: tuple[str, ...], d
     can_stay = (
         is_true(live.effective(resource).meta.get("allow-migrate", "")) and described.migration.given_up == "stay"
     )
-    for migration in element.iterfind("operations/op[@name='migrate_to']") if can_stay else ():
-        migration.set("on-fail", migration.get("on-fail", "block"))
+    if can_stay:
+        for migration in element.iterfind("operations/op[@name='migrate_to']"):
+            migration.set("on-fail", migration.get("on-fail", "block"))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker.cib.configuration_items import COROSYNC, Item
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -25,8 +26,14 @@ IGNORED_KEYS = (
 """Keys of totem that do not affect how the cluster behaves, or that pcs writes for itself."""
 
 RELOADED_KEYS = (
-    "token", "token_coefficient", "token_retransmits_before_loss_const", "hold", "join", "consensus", "max_messages",
-)  # fmt: skip
+    "token",
+    "token_coefficient",
+    "token_retransmits_before_loss_const",
+    "hold",
+    "join",
+    "consensus",
+    "max_messages",
+)
 """Keys of totem that corosync reloads while it runs (corosync.conf(5)), by pcs cluster config update."""
 
 RELOADED_LINK_KEYS = ("knet_ping_interval", "knet_ping_timeout", "knet_pong_count")
@@ -44,7 +51,8 @@ def items(text: str | None) -> dict[str, Item]:
 
 def fields(root: Section) -> dict[str, str]:
     """Return the settings of a file under dotted names; nodes by their names, links by their numbers."""
-    totem, quorum = root.section("totem"), root.section("quorum")
+    totem = root.section("totem")
+    quorum = root.section("quorum")
     values = {f"totem.{key}": value for key, value in totem.values if key not in IGNORED_KEYS}
     for number, link in enumerate(totem.all("interface")):
         link_number = link.value("linknumber", str(number))

@@ -21,7 +21,8 @@ def add_node(text: str, wanted: str, name: str) -> str:
     """
     if name in find_nodes(text):
         return text
-    lines, root = text.splitlines(), corosync_conf.parse(text)
+    lines = text.splitlines()
+    root = corosync_conf.parse(text)
     end = _find_end(lines, root.all("nodelist")[-1])
     values = (f"        {key}: {value}" for key, value in find_nodes(wanted)[name].values)
     lines[end:end] = ["    node {", *values, "    }"]

@@ -6,6 +6,7 @@ sbd starts only together with them, and corosync reads wait_for_all only when it
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config import restart_maintenance
 from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
@@ -17,7 +18,6 @@ from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import re
+from typing import TYPE_CHECKING
 
 import yaml
 
@@ -29,7 +30,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -71,7 +71,8 @@ class FirstDescription(Record):
 def describe_cluster(host: Host) -> FirstDescription:
     """Return the description of this node's cluster. Raises UserError, CommandError."""
     saved = cib.query(host)
-    live, facts = cib.parse(saved), facts_from_files(conf=read_text_file(host, corosync_conf.PATH), cib=saved)
+    live = cib.parse(saved)
+    facts = facts_from_files(conf=read_text_file(host, corosync_conf.PATH), cib=saved)
     assert facts.ring is not None
     if stored_description.read_text(live) is not None:
         # Whatever a second one lacked, apply would remove.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition
 from kvmha.actions.admission.definition import list_uuids, refuse_taken_uuid
@@ -14,7 +15,6 @@ from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.admission.author import Author
     from kvmha.cluster.description.fields import ClusterDescription

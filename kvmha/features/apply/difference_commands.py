@@ -7,6 +7,7 @@ transaction, because nobody has checked a configuration that is half changed.
 from __future__ import annotations
 
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import crmsh_commands, pcs_commands
 from kvmha.cluster.description.creation_commands import creation_argvs
@@ -16,7 +17,6 @@ from kvmha.tools.pacemaker.cib import definition_changes, merge_alert
 from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, FieldChange
 from kvmha.tools.pacemaker.cib.records import Alert, Resource
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from types import ModuleType
@@ -52,7 +52,8 @@ def command_lines(differences: Iterable[Difference], wanted: Cib, live: Cib, fla
 
 def _format_command(argv: tuple[str, ...]) -> str:
     """Return a command as a line of shell, without the values of parameters that are secret."""
-    masked_argv, previous = [], ""
+    masked_argv = []
+    previous = ""
     for argument in argv:
         name, equals, value = argument.partition("=")
         # corosync has a token as well.
@@ -121,14 +122,18 @@ def _create_argvs(name: str, wanted: Cib, tool: ModuleType, done: set[str]) -> l
 
 
 def _change_argvs(difference: Difference, wanted: Cib, live: Cib, tool: ModuleType) -> list[tuple[str, ...]] | None:
-    item, values = difference.item, _group_by_prefix(difference.fields)
+    item = difference.item
+    values = _group_by_prefix(difference.fields)
     if values.keys() & {"agent", "members", "template", "description", "container"}:
         return None
     is_fence_device = item.kind == kinds.FENCE_DEVICE
     commands: list[tuple[str, ...]] | None = tool.update(
-        difference.live_id, values.get("params", {}), values.get("meta", {}), values.get("utilization", {}),
+        difference.live_id,
+        values.get("params", {}),
+        values.get("meta", {}),
+        values.get("utilization", {}),
         is_fence_device=is_fence_device,
-    )  # fmt: skip
+    )
     if commands is None:
         return None
     wanted_operations, live_operations = (
@@ -142,10 +147,8 @@ def _change_argvs(difference: Difference, wanted: Cib, live: Cib, tool: ModuleTy
         if key in wanted_operations:
             # The command finds an operation by interval and role.
             role = {"role": wanted_operations[key].role} if wanted_operations[key].role else {}
-            name, values_now = (
-                wanted_operations[key].name,
-                {"interval": wanted_operations[key].interval, **role, **changes},
-            )
+            name = wanted_operations[key].name
+            values_now = {"interval": wanted_operations[key].interval, **role, **changes}
             alike = (
                 sum(operation.name == name for operation in live_operations.values()) if key in live_operations else 0
             )
@@ -165,7 +168,8 @@ def _operations(configuration: Cib, name: str) -> Mapping[str, Operation]:
 
 def _replace_argvs(difference: Difference, wanted: Cib, live: Cib, tool: ModuleType) -> list[tuple[str, ...]] | None:
     """Return the commands for what can only be created and removed as a whole."""
-    item, argvs = difference.item, []
+    item = difference.item
+    argvs = []
     if difference.act in (REMOVE, CHANGE):
         deletions = _delete_argvs(difference, tool)
         if deletions is None:

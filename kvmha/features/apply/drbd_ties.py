@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_config import live_description, open_disks
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.configuration.resources import guests_hold_disks, role_ties
@@ -12,7 +14,6 @@ from kvmha.tools.pacemaker.cib import applied_digests, editor
 from kvmha.tools.pacemaker.cib.configuration_items import Item
 from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, Difference, FieldChange
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
@@ -21,10 +22,14 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Cib, Colocation, Element
 
 CONVERSION = Difference(
-    act=CHANGE, live_id="replication", kept=(), fields=(FieldChange(field="primary", live=RESOURCE, wanted=GUEST),),
-    item=Item(id="replication", kind="replication", title="replication, as by kvmha drbd convert",
-              fields={"primary": GUEST}),
-)  # fmt: skip
+    act=CHANGE,
+    live_id="replication",
+    kept=(),
+    fields=(FieldChange(field="primary", live=RESOURCE, wanted=GUEST),),
+    item=Item(
+        id="replication", kind="replication", title="replication, as by kvmha drbd convert", fields={"primary": GUEST}
+    ),
+)
 
 
 def needs_conversion(described: ClusterDescription, live: Cib) -> bool:
@@ -43,8 +48,12 @@ def needs_conversion(described: ClusterDescription, live: Cib) -> bool:
 
 def keep_open_disks(host: Host, described: ClusterDescription, live: Cib) -> tuple[ClusterDescription, set[str]]:
     """Return a description whose guests keep the disks that their QEMU has open, and these. Raises UserError."""
-    ties, resources = primary_role.list_ties(live), {each.name: each for each in described.drbd}
-    applied, recorded, guests, kept = applied_digests.read(live), open_disks.read(live), [], set[str]()
+    ties = primary_role.list_ties(live)
+    resources = {each.name: each for each in described.drbd}
+    applied = applied_digests.read(live)
+    recorded = open_disks.read(live)
+    guests = []
+    kept = set[str]()
     needed = {disk: name for name, disk in primary_role.list_disks(live).items()}
     for guest in described.guests:
         resource = live.resource(guest.name)

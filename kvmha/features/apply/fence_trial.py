@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import copy
+from typing import TYPE_CHECKING
 
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, node_status
 from kvmha.tools.pacemaker.cib.configuration_items import TRIAL
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -35,9 +35,13 @@ def start_trials(host: Host, wanted: str, names: Iterable[str]) -> None:
             device = editor.require_element(source, name)
             editor.find_or_add_section(root, "resources").append(_copy_with_suffix(root, device))
             editor.add_block(
-                root, editor.require_element(root, trial_id(name)), "meta_attributes", f"{trial_id(name)}-mark",
-                "INFINITY", {TRIAL: "true"},
-            )  # fmt: skip
+                root,
+                editor.require_element(root, trial_id(name)),
+                "meta_attributes",
+                f"{trial_id(name)}-mark",
+                "INFINITY",
+                {TRIAL: "true"},
+            )
             for limit in source.iterfind("configuration/constraints/rsc_location"):
                 if limit.get("rsc") == name:
                     new_constraint = _copy_with_suffix(root, limit)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import node_files, render
 from kvmha.host import CommandError
@@ -13,7 +14,6 @@ from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.peer_data import is_same_node
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 

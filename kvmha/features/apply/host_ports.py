@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description.host_network import (
     COROSYNC_PORT,
@@ -22,7 +23,6 @@ from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.network import port_trial
 from kvmha.tools.network.port_trial import Target
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 

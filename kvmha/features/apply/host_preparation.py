@@ -6,6 +6,7 @@ import base64
 import io
 import os
 import tarfile
+from typing import TYPE_CHECKING
 
 from kvmha import package_names, running_command
 from kvmha.actions.guest_config.restart_maintenance import SETUP_LOCK
@@ -23,7 +24,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.corosync import corosync_conf
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from contextlib import AbstractContextManager
@@ -91,7 +91,9 @@ class HostPreparation:
     """The described hosts as they were found. Checks raise UserError, and steps raise ApplyError."""
 
     def __init__(self, host: Host, description: ClusterDescription, options: ApplyOptions) -> None:
-        self.shell, self.description, self.options = RootShell(host, description), description, options
+        self.shell = RootShell(host, description)
+        self.description = description
+        self.options = options
         programs = {name for node in self.shell.names for name in host_requirements.list_programs(description, node)}
         self.surveys = host_survey.survey_hosts(self.shell, {*programs, "pcs", *package_names.PROGRAMS})
         self._files = render.render(description, "cib")
@@ -191,7 +193,8 @@ class HostPreparation:
         packed = io.BytesIO()
         with tarfile.open(fileobj=packed, mode="w:gz") as archive:
             for name in sorted({"node.sh", "hosts", "libvirt/setup.sh", *sources}):
-                content, entry = self._files[name].encode(), tarfile.TarInfo(name)
+                content = self._files[name].encode()
+                entry = tarfile.TarInfo(name)
                 entry.size = len(content)
                 archive.addfile(entry, io.BytesIO(content))
         return base64.b64encode(packed.getvalue()).decode()

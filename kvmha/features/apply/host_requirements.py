@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha import package_names
 from kvmha.cluster.description.configuration.resources import guests_hold_disks
@@ -18,7 +19,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.fencing import sbd
 from kvmha.tools.libvirt import hook
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
@@ -93,7 +93,8 @@ def survey_errors(description: ClusterDescription, node: Node, survey: HostSurve
     for program, package in list_programs(description, node.name).items():
         if program not in survey.programs:
             yield with_remedy(f"{program} is not installed", _advise_program(survey, program, package))
-    described, version = description.replication.version, survey.drbd_version
+    described = description.replication.version
+    version = survey.drbd_version
     if not version and _has_drbd(description, node.name):
         remedy = package_names.advise_install(survey.programs.__contains__, "linux-image-amd64")
         yield with_remedy("the kernel has no module drbd", remedy)

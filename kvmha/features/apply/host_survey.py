@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import UserError
@@ -16,7 +17,6 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 JOIN_MARK = "/var/lib/kvmha/joining"
 """On a new host, from the first change by kvmha node to the last, to tell it from a member."""
 
-AUTHORITY, CERTIFICATE = "/etc/pki/CA/cacert.pem", "/etc/pki/libvirt/servercert.pem"
+AUTHORITY = "/etc/pki/CA/cacert.pem"
+CERTIFICATE = "/etc/pki/libvirt/servercert.pem"
 
 # The arguments are programs. A configuration that is cut off cannot be parsed, and so counts as one in use.
 SURVEY = f"""\
@@ -50,7 +51,9 @@ cat {AUTHORITY} | tell authority
     cat {CERTIFICATE}; }} | tell certificate
 """
 
-BARE, MEMBER, FOREIGN = "bare", "member", "foreign"
+BARE = "bare"
+MEMBER = "member"
+FOREIGN = "foreign"
 
 
 class HostSurvey(Record):
@@ -125,14 +128,21 @@ def parse_survey(node: str, output: str) -> HostSurvey:
     digest = hashlib.md5(raw["conf"], usedforsecurity=False).hexdigest()
     addresses = (line.split() for line in text["addresses"].splitlines())
     return HostSurvey(
-        node=node, host_name=text["name"].strip(), conf=text["conf"],
-        is_conf_of_package=f"{corosync_conf.PATH} {digest}" in text["conffiles"], key_digest=text["key"],
-        is_in_use=_is_in_use(text["cib"]), joins=text["mark"].strip(),
-        active=frozenset(text["active"].split()), programs=frozenset(text["programs"].split()),
+        node=node,
+        host_name=text["name"].strip(),
+        conf=text["conf"],
+        is_conf_of_package=f"{corosync_conf.PATH} {digest}" in text["conffiles"],
+        key_digest=text["key"],
+        is_in_use=_is_in_use(text["cib"]),
+        joins=text["mark"].strip(),
+        active=frozenset(text["active"].split()),
+        programs=frozenset(text["programs"].split()),
         addresses=frozenset(normalize_address(words[3].partition("/")[0]) for words in addresses if len(words) > 3),
-        drbd_version=text["drbd"].strip(), authority=text["authority"], certificate=text["certificate"],
+        drbd_version=text["drbd"].strip(),
+        authority=text["authority"],
+        certificate=text["certificate"],
         has_own_firewall=bool(text["firewall"]),
-    )  # fmt: skip
+    )
 
 
 def _is_in_use(saved: str) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.apply import apply_plan, corosync_items, new_cluster_by_ssh
@@ -17,7 +18,6 @@ from kvmha.remedy import advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, first_cib, pcs
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -34,16 +34,27 @@ TIMEOUT_HINT = "--request-timeout"
 JOIN_TIMEOUT_S = 120
 
 SETUP_TOTEM = (
-    "consensus", "hold", "join", "max_messages", "token", "token_coefficient", "token_retransmit",
-    "token_retransmits_before_loss_const", "window_size",
-)  # fmt: skip
+    "consensus",
+    "hold",
+    "join",
+    "max_messages",
+    "token",
+    "token_coefficient",
+    "token_retransmit",
+    "token_retransmits_before_loss_const",
+    "window_size",
+)
 """Options of totem that pcs cluster setup accepts (pcs(8)); the rest of the section has options of its own."""
 
 SETUP_LINK = {
-    "knet_link_priority": "link_priority", "knet_ping_interval": "ping_interval", "knet_ping_timeout": "ping_timeout",
-    "knet_ping_precision": "ping_precision", "knet_pong_count": "pong_count", "knet_transport": "transport",
+    "knet_link_priority": "link_priority",
+    "knet_ping_interval": "ping_interval",
+    "knet_ping_timeout": "ping_timeout",
+    "knet_ping_precision": "ping_precision",
+    "knet_pong_count": "pong_count",
+    "knet_transport": "transport",
     "mcastport": "mcastport",
-}  # fmt: skip
+}
 """By key of totem's interface section, the option of pcs."""
 
 SETUP_QUORUM = ("auto_tie_breaker", "last_man_standing", "last_man_standing_window", "wait_for_all")
@@ -123,7 +134,8 @@ def quorum_device_commands(wanted: WantedCluster) -> str:
 
 def wait_for_nodes(host: Host, names: tuple[str, ...], *, patience: int = 1) -> None:
     """Wait until the cluster has a coordinator, quorum, and these nodes. Raises UserError."""
-    missing, limit = "an answer of the cluster", JOIN_TIMEOUT_S * patience
+    missing = "an answer of the cluster"
+    limit = JOIN_TIMEOUT_S * patience
     for _ in host.poll(limit, 0.3 * patience**2):
         try:
             status = crm_mon.query(host, timeout=30.0)
@@ -156,7 +168,8 @@ def _run_pcs(host: Host, argv: tuple[str, ...], given: str = "") -> None:
 def cluster_setup_argv(wanted: WantedCluster) -> tuple[str, ...]:
     """Return the command that has pcs write the wanted corosync.conf."""
     root = corosync_conf.parse(wanted.corosync)
-    totem, quorum = root.section("totem"), root.section("quorum")
+    totem = root.section("totem")
+    quorum = root.section("quorum")
     argv = [pcs.PROGRAM, "cluster", "setup", totem.value("cluster_name")]
     for node in root.section("nodelist").all("node"):
         addresses = [value for key, value in node.values if key.startswith("ring") and key.endswith("_addr")]

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
 from kvmha.errors import UserError
@@ -21,7 +22,6 @@ from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf, qdevice_certificates
 from kvmha.tools.pacemaker import first_cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 

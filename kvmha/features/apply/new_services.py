@@ -6,6 +6,7 @@ Invariant: sbd starts only after the device votes. In a pair without one it rese
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config import restart_maintenance
@@ -17,7 +18,6 @@ from kvmha.policy.claims import DRAIN
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

@@ -6,6 +6,8 @@ write. Nothing is ever removed: an interrupted run continues only in its own vol
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.host import CommandError
 from kvmha.policy import thin_layout
@@ -15,7 +17,6 @@ from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.tools.block import lvm, thin_pools
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -151,7 +152,9 @@ def inspect_pool(shell: RootShell, pool: Pool, node: str) -> PoolFinding:
 
 
 def _inspect_pool(shell: RootShell, pool: Pool, node: str) -> PoolFinding:
-    host, name, path = shell.access.host_of(node), pool.drbd or "", pool.find_device(node)
+    host = shell.access.host_of(node)
+    name = pool.drbd or ""
+    path = pool.find_device(node)
     group = name.partition("/")[0]
     groups = thin_pools.query_groups(host)
     found = groups.get(group)

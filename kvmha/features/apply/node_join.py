@@ -6,6 +6,8 @@ a joining host from a member, which is never written over; so an interrupted run
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.repair import repair_node
 from kvmha.errors import UserError, no_such
@@ -27,7 +29,6 @@ from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -38,7 +39,8 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.corosync import corosync_conf
 
-ADD, REPLACE = "add", "replace"
+ADD = "add"
+REPLACE = "replace"
 
 WRITE_MARK = f'mkdir -p "$(dirname {JOIN_MARK})" && echo "$1" >{JOIN_MARK} && sync {JOIN_MARK}'
 
@@ -95,15 +97,22 @@ class NodeJoin:
     def __init__(
         self, hosts: HostPreparation, wanted: WantedCluster, status: crm_mon.ClusterStatus, verb: str, node: str
     ) -> None:
-        self._hosts, self._wanted, self._status, self._verb, self._node = hosts, wanted, status, verb, node
-        self._host, self._shell, self._survey = hosts.shell.host, hosts.shell, hosts.surveys[node]
+        self._hosts = hosts
+        self._wanted = wanted
+        self._status = status
+        self._verb = verb
+        self._node = node
+        self._host = hosts.shell.host
+        self._shell = hosts.shell
+        self._survey = hosts.surveys[node]
         self._conf = hosts.surveys[self._shell.here].conf
         self._others = [name for name in self._shell.names if name != node]
         self._mark = f"{wanted.description.cluster} {verb}"
 
     def run(self, path: str, certificates: CertificateOptions) -> SetupResult:
         """Check everything, and then take the steps that are left."""
-        hosts, node = self._hosts, self._node
+        hosts = self._hosts
+        node = self._node
         hosts.refuse_foreign()
         with hosts.hold_lock():
             refuse(self._host_errors(path))
@@ -166,8 +175,11 @@ class NodeJoin:
 
     def _host_errors(self, path: str) -> Iterator[str]:
         """Yield why the host is not the new one, or the old one may still run."""
-        node, survey, listed = self._node, self._survey, corosync_nodes.find_nodes(self._conf)
-        is_continued, seen = survey.joins == self._mark, self._status.node(self._node)
+        node = self._node
+        survey = self._survey
+        listed = corosync_nodes.find_nodes(self._conf)
+        is_continued = survey.joins == self._mark
+        seen = self._status.node(self._node)
         if survey.joins and not is_continued:
             yield f"{node}: kvmha node {survey.joins.partition(' ')[2]} was interrupted (run that again)"
         elif self._verb == REPLACE and node not in listed:
@@ -207,7 +219,8 @@ class NodeJoin:
 
     def _cluster_errors(self, path: str) -> Iterator[str]:
         """Yield why the cluster cannot take the host in."""
-        node, listed = self._node, corosync_nodes.find_nodes(self._conf)
+        node = self._node
+        listed = corosync_nodes.find_nodes(self._conf)
         described = corosync_nodes.find_nodes(self._wanted.corosync)
         if not self._status.is_quorate:
             yield with_remedy(
@@ -218,11 +231,15 @@ class NodeJoin:
         for name in self._others:
             if name not in listed or not self._is_online(name) or name not in self._hosts.list_hosts(MEMBER):
                 yield f"{name}: not online in the cluster (all other nodes must be online)"
-        for key, address in listed[node].values if node in listed else ():
-            # A name stands for whatever it is resolved to.
-            is_address = key.startswith("ring") and (":" in address or address.replace(".", "").isdigit())
-            if is_address and address != described[node].value(key):
-                yield f"{node}: has the address {address} in the cluster (give the new host the address of the old one)"
+        if node in listed:
+            for key, address in listed[node].values:
+                # A name stands for whatever it is resolved to.
+                is_address = key.startswith("ring") and (":" in address or address.replace(".", "").isdigit())
+                if is_address and address != described[node].value(key):
+                    yield (
+                        f"{node}: has the address {address} in the cluster (give the new host the "
+                        "address of the old one)"
+                    )
         if node in listed:
             return
         # The ids of DRBD 9 follow from the order too.
@@ -243,7 +260,9 @@ class NodeJoin:
 
     def _prepare(self) -> None:
         """Give the host all that it needs before Pacemaker starts there, and the cluster its fence devices."""
-        hosts, node, options = self._hosts, self._node, self._hosts.options
+        hosts = self._hosts
+        node = self._node
+        options = self._hosts.options
         if hosts.announce(f"copy the cluster's keys and /etc/kvmha to {node}"):
             self._shell.run(node, UNPACK, given=self._shell.run(self._shell.here, PACK_CLUSTER_FILES))
             units = self._shell.run(self._shell.here, LIST_UNITS).split()
@@ -252,9 +271,12 @@ class NodeJoin:
         hosts.enable_sbd([node])
         if hosts.announce(f"make sure that {node} can be fenced"):
             run = apply_steps.ApplyRun(
-                self._host, self._wanted, options.progress, overwrite=options.overwrite,
+                self._host,
+                self._wanted,
+                options.progress,
+                overwrite=options.overwrite,
                 overrides_check=options.overrides_check,
-            )  # fmt: skip
+            )
             run.prepare_node(node)
         live = cib.query_document(self._host, timeout=self._wanted.query_timeout_s).records
         if self._wanted.description.pools and hosts.announce(f"prepare the pools on {node}"):
@@ -269,7 +291,8 @@ class NodeJoin:
 
     def _require_own_replicas(self, live: cib.Cib) -> None:
         """Stop at the resources of the field drbd: kvmha has not made their disks, and so does not write on them."""
-        node, in_pools = self._node, pool_disks.read(live)
+        node = self._node
+        in_pools = pool_disks.read(live)
         own = (each for each in self._wanted.description.drbd if each.name not in in_pools)
         names = [each.name for each in own if node in (each.nodes or (node,)) and node not in each.diskless]
         missing = self._shell.run(node, LIST_WITHOUT_METADATA, *names).split() if names else []
@@ -287,7 +310,8 @@ class NodeJoin:
 
     def _start(self) -> None:
         """Give the host its corosync.conf, tell the members of a new one, and start the cluster there."""
-        hosts, node = self._hosts, self._node
+        hosts = self._hosts
+        node = self._node
         if hosts.options.is_dry_run:
             hosts.announce(f"start the cluster on {node}")
             return

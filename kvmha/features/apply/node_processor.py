@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts.records import GUEST_AGENTS, KEPT, definition_path
 from kvmha.cluster.state import node_processors
 from kvmha.cluster.state.missing_files import URI
@@ -13,7 +15,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.processor import parse_cpu
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -45,7 +46,8 @@ def find_warnings(shell: RootShell, description: ClusterDescription, live: Cib, 
         yield f"{new}: the nodes' processors differ: {describe_lacks(lacks)} (all have {model})"
     guests: dict[tuple[str, str], list[str]] = {}
     for name, xml in definitions.items():
-        domain, own = parse_tree(xml), {each: nodes[each] for each in allowed.get(name) or nodes if each in nodes}
+        domain = parse_tree(xml)
+        own = {each: nodes[each] for each in allowed.get(name) or nodes if each in nodes}
         if domain.get("type") == answers[new].kind and (lacks := find_differences(cpus[name], own)):
             guests.setdefault((f"{describe_harm(cpus[name])}: {describe_lacks(lacks)}", "cpu"), []).append(name)
         if cluster_processor.is_too_new(machine := find_attribute(domain, "os/type", "machine"), answers[new]):

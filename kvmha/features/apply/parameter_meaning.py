@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.ocf.spec import ParamError
 from kvmha.policy.network_links import normalize_address
@@ -10,7 +11,6 @@ from kvmha.resources.drbd.params import PARAMS as DRBD
 from kvmha.resources.floating_ip.params import PARAMS as FLOATING_IP
 from kvmha.resources.virtual_domain.params import PARAMS as VIRTUAL_DOMAIN
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -19,9 +19,12 @@ if TYPE_CHECKING:
 TABLES = {
     f"ocf:kvmha:{agent}": {param.name: param for param in params}
     for agent, params in (
-        ("VirtualDomain", VIRTUAL_DOMAIN), ("FloatingIP", FLOATING_IP), ("DRBD", DRBD), ("DRBDPrimary", DRBD)
+        ("VirtualDomain", VIRTUAL_DOMAIN),
+        ("FloatingIP", FLOATING_IP),
+        ("DRBD", DRBD),
+        ("DRBDPrimary", DRBD),
     )
-}  # fmt: skip
+}
 
 YAML_WORDS = {"true": ("yes", "true", "on"), "false": ("no", "false", "off")}
 """Early versions wrote true or false for these words, also where they were a label or a name."""

@@ -6,6 +6,8 @@ has quorum by its two nodes, so both have to be online.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.features.apply import new_cluster_by_ssh as by_ssh
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.new_cluster import quorum_device_host
@@ -13,7 +15,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool, qdevice_certificates
 from kvmha.tools.fencing import sbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

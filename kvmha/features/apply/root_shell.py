@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.apply.apply_steps import ApplyError
@@ -11,7 +12,6 @@ from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.tools import ssh
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from typing import TypeVar
@@ -33,7 +33,8 @@ class RootShell:
     """Runs scripts on the described hosts. Methods raise ApplyError, with the name of the host."""
 
     def __init__(self, host: Host, description: ClusterDescription) -> None:
-        self.host, self.names = host, tuple(node.name for node in description.nodes)
+        self.host = host
+        self.names = tuple(node.name for node in description.nodes)
         self.here = own_name(host, self.names)
         if self.here not in self.names:
             raise UserError(f"{host.name()}: not a node of the cluster (run this on one of {', '.join(self.names)})")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections import Counter
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description.fields.nodes import AT_ONCE, DEVICE, FENCING_DELAY_S, NETWORK, SBD
 from kvmha.cluster.description.node_offers import NO_OFFER
@@ -15,7 +16,6 @@ from kvmha.tools.fencing import sbd
 from kvmha.tools.fencing.fence_agent import parse_host_map
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from typing import Any
@@ -113,7 +113,8 @@ def _describe_fencing(facts: Facts, live: Cib, node: str) -> Iterator[Values]:
             if node in switched_on and options.get("pcmk_reboot_action") == "off":
                 # It follows from timing.power_on, together with the alert.
                 del options["pcmk_reboot_action"]
-            is_shared, plug = uses[device.id] > 1, parse_host_map(params).get(node)
+            is_shared = uses[device.id] > 1
+            plug = parse_host_map(params).get(node)
             if plug and not {"plug", "port"} & options.keys():
                 options["plug"] = as_number(plug)
             name = f"{device.id}-{node}{f'-{number}' if number > 1 else ''}" if is_shared else device.id
@@ -122,7 +123,8 @@ def _describe_fencing(facts: Facts, live: Cib, node: str) -> Iterator[Values]:
 
 def _describe_quorum(ring: Ring, device_room: str) -> Values:
     quorum = ring.section.section("quorum")
-    device, values = quorum.section("device"), {}
+    device = quorum.section("device")
+    values = {}
     if ring.quorum.device is not None:
         net = {name: as_number(device.section("net").value(name)) for name in ("host", "port", "tls", "tie_breaker")}
         times = {"timeout": device.number("timeout") or 10_000, "sync_timeout": device.number("sync_timeout") or 30_000}

@@ -7,6 +7,7 @@ constraint is described only if they write the same one, as another would be add
 from __future__ import annotations
 
 from collections import Counter
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.configuration.settings import APART, PREFERENCE, PREFERENCE_OF_AVOIDED, PRIORITY
@@ -22,7 +23,6 @@ from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.pacemaker.cib import guest_order, is_true, parse_timeout_ms
 from kvmha.tools.pacemaker.cib.configuration_items import is_same_value
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
@@ -32,13 +32,18 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 30.0
 
-ADDRESS_AGENT, DRBD_AGENT = "ocf:kvmha:FloatingIP", "ocf:kvmha:DRBD"
+ADDRESS_AGENT = "ocf:kvmha:FloatingIP"
+DRBD_AGENT = "ocf:kvmha:DRBD"
 
 DRBD_OPTIONS = {
-    "protocol": ("net", "protocol"), "fencing": ("net", "fencing"), "on_io_error": ("disk", "on-io-error"),
-    "ping_interval": ("net", "ping-int"), "ping_timeout": ("net", "ping-timeout"), "timeout": ("net", "timeout"),
+    "protocol": ("net", "protocol"),
+    "fencing": ("net", "fencing"),
+    "on_io_error": ("disk", "on-io-error"),
+    "ping_interval": ("net", "ping-int"),
+    "ping_timeout": ("net", "ping-timeout"),
+    "timeout": ("net", "timeout"),
     "verify_algorithm": ("net", "verify-alg"),
-}  # fmt: skip
+}
 """By field of replication, the section and the option of drbd.conf(5)."""
 
 
@@ -88,7 +93,9 @@ class _Places:
     """The plain constraints of a configuration, in the words of cluster.yaml."""
 
     def __init__(self, live: Cib, nodes: Sequence[str], guests: Sequence[str]) -> None:
-        self.live, self.nodes, self.guests = live, nodes, guests
+        self.live = live
+        self.nodes = nodes
+        self.guests = guests
 
     def list_scored_nodes(self, resource: str, score: object) -> list[str]:
         return [
@@ -206,7 +213,8 @@ def _describe_drbd(
 
 def _describe_replicas(resource: drbd_conf.DrbdResource, nodes: Sequence[str]) -> Values:
     """Return a resource's fields; none unless it has one volume, with the same disk and port on every node."""
-    disks, ports = set(resource.disks) - {"none"}, set(resource.ports)
+    disks = set(resource.disks) - {"none"}
+    ports = set(resource.ports)
     metadata = set(resource.metadata) - {"internal"}
     if (len(resource.devices), len(disks), len(ports)) != (1, 1, 1) or len(metadata) > 1:
         return {}
@@ -216,7 +224,10 @@ def _describe_replicas(resource: drbd_conf.DrbdResource, nodes: Sequence[str]) -
 
     diskless = list_nodes(resource.clients)
     return {
-        "minor": as_number(resource.devices[0].removeprefix("drbd")), "disk": disks.pop(),
-        "metadata": next(iter(metadata), None), "port": as_number(ports.pop()),
-        "nodes": [node for node in list_nodes(resource.hosts) if node not in diskless], "diskless": diskless,
-    }  # fmt: skip
+        "minor": as_number(resource.devices[0].removeprefix("drbd")),
+        "disk": disks.pop(),
+        "metadata": next(iter(metadata), None),
+        "port": as_number(ports.pop()),
+        "nodes": [node for node in list_nodes(resource.hosts) if node not in diskless],
+        "diskless": diskless,
+    }

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.backup.maintenance import MaintenanceProblem
     from kvmha.features.backup.proof_schedule import ProofOutcome

@@ -11,6 +11,7 @@ import contextlib
 import glob
 import os
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent
 from kvmha.actions.guest_data.guest_files import read_guest_files
@@ -29,7 +30,6 @@ from kvmha.tools.libvirt.backup import (
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -116,7 +116,8 @@ def check_running_view(
     host: Host, guest: GuestIdentity, *, uri: str = URI, without: tuple[str, ...] = (), reserve: int = RESERVE
 ) -> tuple[GuestBackup, str, tuple[RunningDisk, ...], bool]:
     """Check and plan a view; return libvirt, the guest's folder, its disks, and whether an old job is to be ended."""
-    libvirt, folder = GuestBackup(host, uri, lambda: LONGEST), _find_folder(host, guest)
+    libvirt = GuestBackup(host, uri, lambda: LONGEST)
+    folder = _find_folder(host, guest)
     has_old_job = _has_old_job(libvirt, guest, folder)
     disks = _find_disks(libvirt, guest, without)
     # The scratch files of an old job take room that the backup would get back.
@@ -208,9 +209,13 @@ def _start_job(
 
 
 def _describe_guest(
-    host: Host, libvirt: GuestBackup, guest: GuestIdentity, order: BackupOrder, tracker: ChangeTracker,
+    host: Host,
+    libvirt: GuestBackup,
+    guest: GuestIdentity,
+    order: BackupOrder,
+    tracker: ChangeTracker,
     base: Base | None,
-) -> GuestView:  # fmt: skip
+) -> GuestView:
     """Return the view that a started job serves."""
     disks = tuple(_disk_view(disk, tracker, socket_path(order.folder)) for disk in order.disks)
     return GuestView(
@@ -225,9 +230,12 @@ def _describe_guest(
 
 def _disk_view(disk: RunningDisk, tracker: ChangeTracker, socket: str) -> DiskView:
     return DiskView(
-        target=disk.target, size=disk.size, source=nbd_export.export_uri(disk.target, socket),
-        changed=tracker.read_changes(disk, socket), identity=tracker.identities.get(disk.target, ""),
-    )  # fmt: skip
+        target=disk.target,
+        size=disk.size,
+        source=nbd_export.export_uri(disk.target, socket),
+        changed=tracker.read_changes(disk, socket),
+        identity=tracker.identities.get(disk.target, ""),
+    )
 
 
 def definition_files(host: Host, libvirt: GuestBackup, guest: GuestIdentity) -> dict[str, bytes]:
@@ -276,8 +284,12 @@ class _Watch:
     def __init__(
         self, host: Host, uri: str, guest: GuestIdentity, folder: str, disks: tuple[RunningDisk, ...], reserve: int
     ) -> None:
-        self._host, self._guest, self._folder, self._reserve = host, guest, folder, reserve
-        self._libvirt, self._disks = GuestBackup(host, uri, lambda: LONGEST), disks
+        self._host = host
+        self._guest = guest
+        self._folder = folder
+        self._reserve = reserve
+        self._libvirt = GuestBackup(host, uri, lambda: LONGEST)
+        self._disks = disks
         self._paths = [scratch_path(folder, disk.target) for disk in disks]
         # With the tables of a qcow2 file.
         self._most = sum(disk.size + disk.size // 1000 + MIB for disk in disks)
@@ -287,7 +299,8 @@ class _Watch:
 
     def check_room(self) -> None:
         """Raise ViewError if the scratch files lack room."""
-        free, wanted = self._free(), min(self._most, 2 * self._reserve)
+        free = self._free()
+        wanted = min(self._most, 2 * self._reserve)
         if free < wanted:
             raise ViewError(
                 self._guest.name,
@@ -326,10 +339,12 @@ class _Watch:
             self._thread.join(END_LIMIT)
 
     def _run(self) -> None:
-        before, fastest = self._free(), 0.0
+        before = self._free()
+        fastest = 0.0
         while not self._is_over.wait(WATCH_INTERVAL) and self.reason is None:
             free = self._free()
-            fastest, before = max(fastest, (before - free) / WATCH_INTERVAL), free
+            fastest = max(fastest, (before - free) / WATCH_INTERVAL)
+            before = free
             reserve = min(self._most - self._used(), max(self._reserve, RESERVE_S * fastest))
             state, operation = qemu_process.read_operation(self._host, self._guest) or (None, "")
             if operation != BACKUP:

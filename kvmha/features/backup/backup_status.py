@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.repository import StoredState
 from kvmha.cluster.state import cluster_source
@@ -12,7 +14,6 @@ from kvmha.policy import backup_plan, backup_upkeep
 from kvmha.record import Record
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.backup_plan import ClusterBackups, GuestBackupState
@@ -46,7 +47,8 @@ def read_status(host: Host) -> BackupStatus:
         snapshot = cluster_source.gather_live_snapshot(host)
     except CommandError as error:
         raise no_answer_error(error) from None
-    known, repository_error = snapshot.backups, ""
+    known = snapshot.backups
+    repository_error = ""
     if known is None:
         raise UserError(cluster_records.NOT_SET_UP)
     stored = StoredState(last=known.backups)
@@ -56,11 +58,16 @@ def read_status(host: Host) -> BackupStatus:
         stored = repository.read_state(host, known, names, timeout=STATUS_TIMEOUT_S)
     except (CommandError, UserError) as error:
         repository_error = str(error)
-    known, now = known.with_stored(stored.last), host.wall_clock()
+    known = known.with_stored(stored.last)
+    now = host.wall_clock()
     guests = backup_plan.judge_backups(
         snapshot.replace(backups=known), now=now, utc_offset_s=schedule.local_offset_s(now)
     )
     return BackupStatus(
-        at=now, known=known, stored=stored, guests=guests, repository_error=repository_error,
+        at=now,
+        known=known,
+        stored=stored,
+        guests=guests,
+        repository_error=repository_error,
         repositories=backup_upkeep.judge_repositories(known, now=now),
-    )  # fmt: skip
+    )

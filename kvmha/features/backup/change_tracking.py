@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import secrets
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data.disk_identity import identify_running
 from kvmha.host import CommandError
@@ -20,7 +21,6 @@ from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping
 
@@ -43,8 +43,11 @@ class ChangeTracker:
 
     def __init__(self, host: Host, uri: str, left: Callable[[], float], guest: GuestIdentity, last: str) -> None:
         """``last`` is the checkpoint of the backup before; empty for none."""
-        self._host, self._guest, self._last = host, guest, last
-        self._images, self._memory = GuestBackup(host, uri, left), MemoryBitmaps(host, uri, left)
+        self._host = host
+        self._guest = guest
+        self._last = last
+        self._images = GuestBackup(host, uri, left)
+        self._memory = MemoryBitmaps(host, uri, left)
         self._new = f"{PREFIX}{secrets.token_hex(8)}"
         self._nodes: dict[str, str] = {}
         """By target, the node of each disk whose bitmaps are in memory."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import find_backups
@@ -37,7 +38,6 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -55,13 +55,15 @@ WAIT_LIMIT_S = 1800.0
 SENDS_CHANGES = "KVMHA_SEND_CHANGES"
 """The variable that asks another node for ``sends_changes``: one of an earlier release would refuse an option."""
 
-SETTLE_LIMIT_S, SETTLE_POLL_S = 180.0, 1.0
-"""For a start or a stop of the guest to end, and for nodes to join, as after a boot."""
+# For a start or a stop of the guest to end, and for nodes to join, as after a boot.
+SETTLE_LIMIT_S = 180.0
+SETTLE_POLL_S = 1.0
 
 
 def back_up_anywhere(host: Host, settings: BackupSettings, guest: str, say: Say) -> Backup:
     """Have the node that can read a guest's disks back it up, running or stopped. Raises UserError, CommandError."""
-    access, node = NodeAccess(host), _choose_node(host, _gather_settled(host, guest), guest)
+    access = NodeAccess(host)
+    node = _choose_node(host, _gather_settled(host, guest), guest)
     if node == access.here:
         outcome = back_up_when_idle(host, guest, say)
     else:
@@ -84,10 +86,11 @@ def leave(host: Host, guest: str, note: str, say: Say, *, sends_changes: bool = 
     the same backup. Raises UserError if nothing was changed; after a CommandError the guest runs, or ``give_back`` has
     it run.
     """
-    access, node = NodeAccess(host), check_last(host, guest)
+    access = NodeAccess(host)
+    node = check_last(host, guest)
     if node == access.here:
         return _require_record(back_up_last_here(host, guest, note, say, sends_changes=sends_changes))
-    variables = [f"{SENDS_CHANGES}=1"] * sends_changes
+    variables = [f"{SENDS_CHANGES}=1"] if sends_changes else []
     return _require_record(
         manual_run.back_up_on_node(access, guest, node, (f"--last={note}",), say, variables=variables)
     )
@@ -108,8 +111,10 @@ def give_back(host: Host, guest: str) -> None:
 
 def check_last(host: Host, guest: str) -> str:
     """Return the node that would make the last backup. Raises UserError for what the cluster has against it."""
-    snapshot, document = _gather_settled(host, guest), cib.query_document(host)
-    resource, root = _find_resource(snapshot, guest), document.root
+    snapshot = _gather_settled(host, guest)
+    document = cib.query_document(host)
+    resource = _find_resource(snapshot, guest)
+    root = document.root
     unfinished.refuse(document, "site switch", guest)
     is_left = kept_stopped.is_at_other_site(root, guest)
     obstacles = {
@@ -244,10 +249,8 @@ def _hold(host: Host, guest: str) -> Iterator[None]:
 
 
 def _find_leaving(host: Host, document: Document, guest: str) -> LeavingGuest | None:
-    identity, uri = (
-        live_cluster.find_running_guest(host, document, guest),
-        live_cluster.find_params(document, guest).get("hypervisor"),
-    )
+    identity = live_cluster.find_running_guest(host, document, guest)
+    uri = live_cluster.find_params(document, guest).get("hypervisor")
     return None if identity is None else LeavingGuest(host, guest, identity, uri or URI)
 
 
@@ -256,8 +259,10 @@ def _make_last(
 ) -> BackupRecord:
     with _hold(host, guest):
         # Another backup may have taken long.
-        node, document = check_last(host, guest), cib.query_document(host)
-        leaving, record = _find_leaving(host, document, guest), None
+        node = check_last(host, guest)
+        document = cib.query_document(host)
+        leaving = _find_leaving(host, document, guest)
+        record = None
         if leaving is not None and not kept_stopped.is_kept_stopped(document.root, guest):
             record = _back_up_paused(host, settings, document, guest, leaving, note, say, sends_changes)
         elif node != own_name(host):
@@ -288,9 +293,15 @@ def _make_last(
 
 
 def _back_up_paused(
-    host: Host, settings: BackupSettings, document: Document, guest: str, leaving: LeavingGuest, note: str, say: Say,
+    host: Host,
+    settings: BackupSettings,
+    document: Document,
+    guest: str,
+    leaving: LeavingGuest,
+    note: str,
+    say: Say,
     sends_changes: bool,
-) -> BackupRecord | None:  # fmt: skip
+) -> BackupRecord | None:
     """Shut the guest down, back it up, and have the cluster stop it; None if it may have written after the backup."""
     # All that can be done or refused before the outage.
     restic = open_repository(host, settings)
@@ -298,7 +309,8 @@ def _back_up_paused(
     run.check_guest(host, settings, guest)
     prepared = prepare_backup(host, restic, guest).replace(send=say if sends_changes else None)
     timeout_s = _find_resource(cluster_source.gather_live_snapshot(host), guest).stop_timeout_s
-    modes, here = live_cluster.find_params(document, guest).get("shutdown_mode") or "agent", own_name(host)
+    modes = live_cluster.find_params(document, guest).get("shutdown_mode") or "agent"
+    here = own_name(host)
     watches: list[guest_watch.RunWatch] = []
 
     def check(root: Element) -> None:

@@ -7,6 +7,7 @@ its disks have had: a machine that was reset cannot write before it has read, so
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data.freeze import has_agent
 from kvmha.actions.guest_data.guest_view import ViewError
@@ -18,7 +19,6 @@ from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.kept_shutdown import KeptShutdown
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -39,7 +39,9 @@ class LeavingGuest:
     """A guest that runs on this machine. Methods raise LibvirtError."""
 
     def __init__(self, host: Host, name: str, identity: GuestIdentity, uri: str) -> None:
-        self._host, self._name, self._identity = host, name, identity
+        self._host = host
+        self._name = name
+        self._identity = identity
         self._libvirt = KeptShutdown(host, uri, lambda: CALL_LIMIT)
 
     def refuse_asleep(self) -> None:
@@ -65,11 +67,14 @@ class LeavingGuest:
             raise
 
     def _shut_down(self, timeout_s: float, asks_agent: bool) -> None:
-        host, libvirt, identity = self._host, self._libvirt, self._identity
+        host = self._host
+        libvirt = self._libvirt
+        identity = self._identity
         self.refuse_asleep()
         # A killed command may have left it paused, without proof that it was shut down.
         self.resume()
-        number, deadline = libvirt.number(identity), host.now() + timeout_s
+        number = libvirt.number(identity)
+        deadline = host.now() + timeout_s
         # From here on a pause is ours.
         self._note(requests="")
         with libvirt.pausing_after_shutdown(identity) as is_paused_within:

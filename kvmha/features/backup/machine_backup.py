@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import json
+from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.actions.backup_store.catalog import Catalog, find_backups
@@ -32,7 +33,6 @@ from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.definitions import Definitions
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -49,7 +49,8 @@ FOLDER = "/var/lib/kvmha/last-backups"
 SHUTDOWN_LIMIT_S = 300.0
 """As libvirt-guests waits."""
 
-WAIT_LIMIT_S, CALL_LIMIT_S = 1800.0, 120.0
+WAIT_LIMIT_S = 1800.0
+CALL_LIMIT_S = 120.0
 
 
 def back_up_domain(
@@ -68,7 +69,8 @@ def back_up_domain(
 
 def is_due(host: Host, settings: BackupSettings, name: str) -> bool:
     """Tell whether a guest's next backup is due; one that was pulled does not count. Raises UserError, CommandError."""
-    last, now = Catalog(host, open_repository(host, settings), name).newest(name), host.wall_clock()
+    last = Catalog(host, open_repository(host, settings), name).newest(name)
+    now = host.wall_clock()
     record = BackupRecord(at=last.at) if last is not None and not last.pulled_at else BackupRecord()
     known = ClusterBackups(settings=settings, backups={name: record})
     return backup_plan.next_time(known, name, now=now, utc_offset_s=schedule.local_offset_s(now)) <= now
@@ -84,7 +86,8 @@ def resume_domain(host: Host, name: str, uuid: str) -> None:
 def _find_home(host: Host, uuid: str) -> dict[str, str]:
     """Return the fact whose guest it is, if this machine stands by for a cluster."""
     try:
-        home, replicas = site_yaml.read(host).site.of or "", site_state.read_machine_state(host).replicas
+        home = site_yaml.read(host).site.of or ""
+        replicas = site_state.read_machine_state(host).replicas
     except UserError:
         return {}
     return {"home": home if any(replica.uuid == uuid for replica in replicas.values()) else ""}
@@ -94,8 +97,11 @@ class _DomainBackup:
     """One backup of one domain."""
 
     def __init__(self, host: Host, settings: BackupSettings, name: str, say: Say) -> None:
-        self._host, self._name, self._say = host, name, say
-        self._own, self._restic = settings.of_guest(name), open_repository(host, settings)
+        self._host = host
+        self._name = name
+        self._say = say
+        self._own = settings.of_guest(name)
+        self._restic = open_repository(host, settings)
         self._definitions = Definitions(host, URI, lambda: CALL_LIMIT_S)
         self._prepared: Preparation = prepare_backup(host, self._restic, name)
         self._domain = self._find_domain()
@@ -103,7 +109,8 @@ class _DomainBackup:
 
     def _find_domain(self) -> KeptDomain:
         """Return the domain with the UUID of the guest's last backup, or else with its name."""
-        last, names = self._prepared.last, self._definitions.domain_names()
+        last = self._prepared.last
+        names = self._definitions.domain_names()
         domains = [each for each in map(self._definitions.kept_domain, names) if each and each.is_persistent]
         found = [each for each in domains if last is not None and each.identity.uuid == last.uuid]
         found += [each for each in domains if each.identity.name == self._name]
@@ -113,7 +120,9 @@ class _DomainBackup:
 
     def make(self, *, is_paused: bool = False) -> Backup:
         """Store the disks as they are."""
-        host, last, own = self._host, self._prepared.last, self._own
+        host = self._host
+        last = self._prepared.last
+        own = self._own
         if self._is_active():
             base = Base(id=last.id, checkpoint=last.checkpoint) if last is not None and last.checkpoint else None
             freeze = own.freeze and not is_paused
@@ -123,21 +132,34 @@ class _DomainBackup:
         with opened as (view, check):
             view = view.replace(frozen=view.frozen or (is_paused and self._prepared.was_frozen))
             facts = {
-                "version": FACTS_VERSION, "kvmha": kvmha.__version__, "node": host.name(), "at": host.wall_clock(),
-                "domain": self._identity.name, "frozen": view.frozen, **_find_home(host, self._identity.uuid),
-            }  # fmt: skip
+                "version": FACTS_VERSION,
+                "kvmha": kvmha.__version__,
+                "node": host.name(),
+                "at": host.wall_clock(),
+                "domain": self._identity.name,
+                "frozen": view.frozen,
+                **_find_home(host, self._identity.uuid),
+            }
             view = view.replace(guest=self._name, files={**view.files, FACTS: json.dumps(facts, indent=2).encode()})
             backup, cost = store_view(
-                host, self._restic, view, watch=check, confirm=functools.partial(check, is_last=True),
-                request=BY_HAND, say=self._say, prepared=self._prepared if is_paused else None,
-            )  # fmt: skip
+                host,
+                self._restic,
+                view,
+                watch=check,
+                confirm=functools.partial(check, is_last=True),
+                request=BY_HAND,
+                say=self._say,
+                prepared=self._prepared if is_paused else None,
+            )
         if cost.warning:
             self._say(f"{self._name}: {cost.warning}")
         return backup
 
     def make_last(self, *, sends_changes: bool) -> Backup:
         """Shut the guest down, store its disks, and end its QEMU."""
-        host, name, identity = self._host, self._name, self._identity
+        host = self._host
+        name = self._name
+        identity = self._identity
         if self._domain.is_saved:
             remedy = "run " + advise(f"virsh start {identity.name}") + " first"
             raise UserError(f"{name}: its memory is saved, and backups do not include saved memory", remedy)
@@ -181,7 +203,9 @@ class _DomainBackup:
 
     @contextlib.contextmanager
     def _open_stopped_view(self, base: str | None) -> Iterator[tuple[GuestView, Callable[..., None]]]:
-        host, name, xml = self._host, self._name, self._domain.xml
+        host = self._host
+        name = self._name
+        xml = self._domain.xml
 
         def check(*, is_last: bool = False) -> None:
             if qemu_process.read_status(host, self._identity) or (is_last and self._is_active()):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records, repository, store
 from kvmha.actions.backup_store.catalog import TAGS, Catalog
@@ -18,7 +19,6 @@ from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY
 from kvmha.record import Record
 from kvmha.tools.restic import RepositoryDamagedError, RepositoryMissingError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
@@ -52,7 +52,7 @@ class MaintenanceProblem(Record):
     @property
     def problem(self) -> str:
         """The problem, for people."""
-        return "damaged: " * self.is_damage + self.message
+        return ("damaged: " if self.is_damage else "") + self.message
 
     @property
     def sentence(self) -> str:
@@ -79,7 +79,8 @@ class Maintenance:
 
     def choose_task(self, due: Sequence[str]) -> str:
         """Return the first of these tasks that is this node's; nothing if none is."""
-        snapshot, here = cluster_source.gather_live_snapshot(self.host), own_name(self.host)
+        snapshot = cluster_source.gather_live_snapshot(self.host)
+        here = own_name(self.host)
         return next((task for task in due if backup_upkeep.choose_node(snapshot, task) == here), "")
 
     def create_repository(self, restic: Restic, like: Restic) -> None:
@@ -93,9 +94,11 @@ class Maintenance:
 
     def run(self, watch: Callable[[], None] = lambda: None) -> Iterator[MaintenanceProblem]:
         """Do the tasks that are due here, and yield what goes wrong."""
-        known, failures = None, []
+        known = None
+        failures = []
         for known, task in self._find_tasks():
-            is_offsite, begun = task not in (VERIFY, PRUNE), self.host.wall_clock()
+            is_offsite = task not in (VERIFY, PRUNE)
+            begun = self.host.wall_clock()
             try:
                 if task in (VERIFY, VERIFY_OFFSITE):
                     yield from self.verify(known, is_offsite=is_offsite, is_whole=False, watch=watch)
@@ -127,8 +130,10 @@ class Maintenance:
         self, known: ClusterBackups, *, is_offsite: bool, is_whole: bool, watch: Callable[[], object] = lambda: None
     ) -> Iterator[MaintenanceProblem]:
         """Read a repository's data, or the part that is next; record what came of it, and yield damage."""
-        restic, prefix = open_repository(self.host, known.settings, is_offsite=is_offsite), "offsite_" * is_offsite
-        parts, damage = getattr(known.upkeep, f"{prefix}verified_parts"), ""
+        restic = open_repository(self.host, known.settings, is_offsite=is_offsite)
+        prefix = "offsite_" if is_offsite else ""
+        parts = getattr(known.upkeep, f"{prefix}verified_parts")
+        damage = ""
         was_damaged = bool(getattr(known.upkeep, f"{prefix}damage"))
         # Only all of it tells that it was repaired.
         part = (1, 1) if is_whole or was_damaged else (int(parts) % PARTS + 1, PARTS)
@@ -148,7 +153,8 @@ class Maintenance:
         with node_work.only_work(self.host, "the removal of old backups"):
             catalog = Catalog(self.host, restic)
             # After the catalog: a backup that replaces a replica's is then the newest, or named.
-            guests, pulled = list_own_guests(self.host, catalog, known), (self.read() or known).pulled
+            guests = list_own_guests(self.host, catalog, known)
+            pulled = (self.read() or known).pulled
             old = removal.choose_all_old(self.host, catalog, known.settings, guests, pulled)
             removal.remove_old(restic, catalog, old)
 
@@ -207,7 +213,8 @@ def verify_whole(host: Host, say: Say, on_result: Callable[[str, str], None], *,
     with operate(host, "backup verify", remedy="the same command reads all again", is_dry_run=is_dry_run) as operation:
         known = cluster_records.read_known(host)
         for is_offsite in (False, True) if known.settings.offsite and known.upkeep.copied_at else (False,):
-            restic, damage = open_repository(host, known.settings, is_offsite=is_offsite), ""
+            restic = open_repository(host, known.settings, is_offsite=is_offsite)
+            damage = ""
             if operation.proceed(by_transaction=True):
                 say(f"{restic.repository}: reading all data")
                 for problem in Maintenance(host).verify(known, is_offsite=is_offsite, is_whole=True):

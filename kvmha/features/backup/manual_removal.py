@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import cluster_records, repository, stored_disks
 from kvmha.actions.backup_store.catalog import Catalog
 from kvmha.actions.command_frame.frame import operate
@@ -11,7 +13,6 @@ from kvmha.policy.claims import READ
 from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -21,9 +22,15 @@ if TYPE_CHECKING:
 
 
 def remove_backups(
-    host: Host, settings: BackupSettings, guest: str, ids: Sequence[str], confirm: Callable[[int, int], None], *,
-    has_cluster: bool, is_dry_run: bool,
-) -> list[Backup]:  # fmt: skip
+    host: Host,
+    settings: BackupSettings,
+    guest: str,
+    ids: Sequence[str],
+    confirm: Callable[[int, int], None],
+    *,
+    has_cluster: bool,
+    is_dry_run: bool,
+) -> list[Backup]:
     """Remove the backups with these ids, or without ids all, and their copies; return them.
 
     ``confirm`` gets how many they are, and of how many. The claim keeps a restore from losing its backup, and lets
@@ -37,17 +44,20 @@ def remove_backups(
         confirm(len(chosen), len(catalog.backups))
         places = [(restic, chosen)]
         if settings.offsite and has_cluster and cluster_records.read_known(host).upkeep.copied_at:
-            offsite, times = repository.open_repository(host, settings, is_offsite=True), {each.at for each in chosen}
+            offsite = repository.open_repository(host, settings, is_offsite=True)
+            times = {each.at for each in chosen}
             copies = [
-                each for each in Catalog(host, offsite, guest).backups
+                each
+                for each in Catalog(host, offsite, guest).backups
                 if each.at in times or (not ids and is_same_guest(each.uuid, chosen[-1].uuid))
-            ]  # fmt: skip
+            ]
             # The second repository first: a command that fails there can be typed again.
             places = [(offsite, copies), *places] if copies else places
         for place, _backups in places:
             repository.refuse_unwritable(place)
-        for place, backups in places if operation.proceed() else ():
-            removal.remove_backups(place, backups, "by kvmha backup remove")
+        if operation.proceed():
+            for place, backups in places:
+                removal.remove_backups(place, backups, "by kvmha backup remove")
         return chosen
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission.author import list_author_variables
 from kvmha.actions.backup_store import cluster_records
@@ -19,7 +20,6 @@ from kvmha.policy import backup_plan, sent_changes
 from kvmha.policy.claims import READ
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -40,12 +40,18 @@ def back_up_guests(
     snapshot = cluster_source.gather_live_snapshot(host)
     if snapshot.backups is None:
         raise UserError(cluster_records.NOT_SET_UP)
-    settings, all_names = snapshot.backups.settings, [guest.name for guest in snapshot.guests]
+    settings = snapshot.backups.settings
+    all_names = [guest.name for guest in snapshot.guests]
     for name in names:
         if name not in all_names:
             raise no_such("guest", name, all_names)
-    chosen, access = names or [name for name in all_names if settings.of_guest(name).every_s], NodeAccess(host)
-    options = [*["--full"] * is_full, *["--override"] * override, *["--dry-run"] * is_dry_run]
+    chosen = names or [name for name in all_names if settings.of_guest(name).every_s]
+    access = NodeAccess(host)
+    options = [
+        *(["--full"] if is_full else []),
+        *(["--override"] if override else []),
+        *(["--dry-run"] if is_dry_run else []),
+    ]
     make = functools.partial(run.back_up_guest, request=BackupRequest(is_full=is_full, is_by_hand=True), say=say)
     order = schedule.RunOrder(make=make, override=override, is_dry_run=is_dry_run)
     for guest in [guest for guest in snapshot.guests if guest.name in chosen]:
@@ -105,7 +111,8 @@ class _NodeOutput:
     """The two streams of ``backup run --json`` on another node, which arrive as one."""
 
     def __init__(self, say: Say) -> None:
-        self._say, self._has_error = say, False
+        self._say = say
+        self._has_error = False
         self.json_lines: list[str] = []
         self.last_message = ""
         """The reason if the command ends without JSON."""
@@ -117,7 +124,8 @@ class _NodeOutput:
         elif line.startswith(sent_changes.PREFIX):
             self._say(line)
         elif line.startswith(ERROR_PREFIX):
-            self.last_message, self._has_error = line.strip().removeprefix(ERROR_PREFIX), True
+            self.last_message = line.strip().removeprefix(ERROR_PREFIX)
+            self._has_error = True
         elif line.strip():
             # An error may have more lines, of which the first has the reason.
             self.last_message = self.last_message if self._has_error else line.strip()

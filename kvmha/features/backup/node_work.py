@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.cluster_records import CLUSTER_TIMEOUT_S
 from kvmha.errors import UserError
@@ -17,7 +18,6 @@ from kvmha.tools.pacemaker.cib import node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import timer_rest
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records
@@ -35,7 +36,6 @@ from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
     from typing import Any
@@ -57,7 +57,8 @@ ANSWERED = ("id", "guest", "uuid", "at", "is_frozen", "checkpoint", "disks")
 ANSWERED_COST = ("bytes_read", "bytes_stored", "seconds")
 """The fields of backup and cost in the answer: an older node refuses others."""
 
-WATCH_INTERVAL_S, POOL_INTERVAL_S = 1.0, 30.0
+WATCH_INTERVAL_S = 1.0
+POOL_INTERVAL_S = 30.0
 
 
 class InterruptedBackup(Exception):
@@ -65,10 +66,17 @@ class InterruptedBackup(Exception):
 
 
 def back_up_by_peer(
-    host: Host, guest: str, identity: GuestIdentity, uri: str, own: GuestBackupSettings,
-    cluster_files: Callable[[bool], dict[str, bytes]], request: BackupRequest = USUAL, *, is_prepared: bool = False,
+    host: Host,
+    guest: str,
+    identity: GuestIdentity,
+    uri: str,
+    own: GuestBackupSettings,
+    cluster_files: Callable[[bool], dict[str, bytes]],
+    request: BackupRequest = USUAL,
+    *,
+    is_prepared: bool = False,
     on_planned: Callable[[], None] = lambda: None,
-) -> tuple[str, Backup, BackupCost] | None:  # fmt: skip
+) -> tuple[str, Backup, BackupCost] | None:
     """Have another node back up a guest that runs here; return that node and the backup, or None if no node can.
 
     ``cluster_files`` is told whether the file systems were frozen; ``is_prepared`` says that the repository's index was
@@ -80,7 +88,9 @@ def back_up_by_peer(
         if prepared is None:
             return None
         maker, peers = prepared
-        nodes, disks, files = maker.nodes, maker.disks, definition_files(host, libvirt, identity)
+        nodes = maker.nodes
+        disks = maker.disks
+        files = definition_files(host, libvirt, identity)
         frozen = FrozenGuest(host, libvirt, identity, uri) if own.freeze and has_agent(libvirt, identity) else None
         on_planned()
         at = host.wall_clock()
@@ -89,14 +99,20 @@ def back_up_by_peer(
             reader = _choose_reader(peers, maker)
             if len(disks) > 1 and not (new.is_identical or new.snapshot.is_frozen):
                 raise UserError("its disks would be backed up at different moments (install the guest agent)")
-            for name in () if new.is_identical else set(new.nodes) - {reader}:
-                snapshot_volumes.remove_by_id(nodes[name], new.snapshot.id)
+            if not new.is_identical:
+                for name in set(new.nodes) - {reader}:
+                    snapshot_volumes.remove_by_id(nodes[name], new.snapshot.id)
             files.update(cluster_files(new.snapshot.is_frozen))
             order = {
-                "id": new.snapshot.id, "uuid": identity.uuid, "resources": [disk.resource for disk in disks],
-                "files": {name: content.hex() for name, content in files.items()}, "is_identical": new.is_identical,
-                "request": plain(request), "at": at, "is_prepared": is_prepared,
-            }  # fmt: skip
+                "id": new.snapshot.id,
+                "uuid": identity.uuid,
+                "resources": [disk.resource for disk in disks],
+                "files": {name: content.hex() for name, content in files.items()},
+                "is_identical": new.is_identical,
+                "request": plain(request),
+                "at": at,
+                "is_prepared": is_prepared,
+            }
             return reader, *_store_on(nodes[reader], order, request)
     except thin_replicas.NotThinError:
         return None
@@ -181,7 +197,9 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
     by_id = snapshot_volumes.find_snapshots(host)
     try:
         order = json.loads(order_text)
-        stored, uuid, resources = by_id[order["id"]], order["uuid"], order["resources"]
+        stored = by_id[order["id"]]
+        uuid = order["uuid"]
+        resources = order["resources"]
         files = {name: bytes.fromhex(content) for name, content in order["files"].items()}
         request = from_plain(BackupRequest, order.get("request", {}))
         suffix = "" if order["is_identical"] else f"@{own_name(host)}"
@@ -193,16 +211,23 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
     snapshot = stored.snapshot
     by_checkpoint = {
         f"{CHECKPOINT}{name}{end}": older
-        for name, older in by_id.items() if older.snapshot.is_complete for end in ("", f"@{own_name(host)}")
-    }  # fmt: skip
+        for name, older in by_id.items()
+        if older.snapshot.is_complete
+        for end in ("", f"@{own_name(host)}")
+    }
     backups = reversed(find_backups(restic, snapshot.guest))
     base = next((backup for backup in backups if backup.checkpoint in by_checkpoint), None)
     older = by_checkpoint[base.checkpoint].volumes if base is not None else {}
     view = GuestView(
-        guest=snapshot.guest, uuid=uuid, files=files, frozen=snapshot.is_frozen, base=base.id if base else None,
-        checkpoint=CHECKPOINT + snapshot.id + suffix, disks=tuple(_disk_views(host, stored, older)),
+        guest=snapshot.guest,
+        uuid=uuid,
+        files=files,
+        frozen=snapshot.is_frozen,
+        base=base.id if base else None,
+        checkpoint=CHECKPOINT + snapshot.id + suffix,
+        disks=tuple(_disk_views(host, stored, older)),
         at=order.get("at", snapshot.at),
-    )  # fmt: skip
+    )
     prepared = Preparation() if order.get("is_prepared") else None
     try:
         with lvm.activated(host, stored.volumes.values()):
@@ -226,9 +251,12 @@ def _disk_views(host: Host, stored: StoredSnapshot, older: Mapping[str, lvm.Thin
         has_base = target in older and older[target].origin == volume.origin
         delta = lvm.query_delta(host, older[target] if has_base else volume, volume, size)
         yield DiskView(
-            target=target, size=size, source=volume.device, changed=delta.changed if delta and has_base else None,
+            target=target,
+            size=size,
+            source=volume.device,
+            changed=delta.changed if delta and has_base else None,
             zeros=delta.unmapped if delta and volume.origin in independent else (),
-        )  # fmt: skip
+        )
 
 
 class _Watch:
@@ -237,9 +265,13 @@ class _Watch:
     def __init__(
         self, host: Host, stored: StoredSnapshot, resources: Collection[str], heartbeat: Callable[[], object]
     ) -> None:
-        self._host, self._resources, self._heartbeat = host, set(resources), heartbeat
-        self._guest, self._pools = stored.snapshot.guest, {volume.pool.name for volume in stored.volumes.values()}
-        self._next_check, self._next_pool_check = 0.0, host.now() + POOL_INTERVAL_S
+        self._host = host
+        self._resources = set(resources)
+        self._heartbeat = heartbeat
+        self._guest = stored.snapshot.guest
+        self._pools = {volume.pool.name for volume in stored.volumes.values()}
+        self._next_check = 0.0
+        self._next_pool_check = host.now() + POOL_INTERVAL_S
 
     def check(self) -> None:
         """Raise InterruptedBackup, or UserError for a pool."""

@@ -7,6 +7,7 @@ own. libvirt ends it with this process, and with that end the programs that show
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog, is_whole
@@ -22,7 +23,6 @@ from kvmha.features.backup import node_work
 from kvmha.host import CommandError
 from kvmha.policy.backup_records import FAILED, UNKNOWN, ProofRecord
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -61,9 +61,14 @@ def prove_guest(
 
 
 def prove_backup(
-    host: Host, settings: BackupSettings, guest: str, probe: str = "", proceed: Callable[[], bool] = lambda: True, *,
+    host: Host,
+    settings: BackupSettings,
+    guest: str,
+    probe: str = "",
+    proceed: Callable[[], bool] = lambda: True,
+    *,
     limit_s: float = BOOT_LIMIT,
-) -> ProofRecord:  # fmt: skip
+) -> ProofRecord:
     """Start a guest from its last backup if ``proceed`` says so; return what came of it. Raises as ``prove_guest``."""
     with ProofWatch(host, guest, name_copy(guest, PROOF)) as watch:
         restic = open_repository(host, settings)
@@ -84,9 +89,14 @@ def prove_backup(
 
 
 def _boot(
-    host: Host, restic: Restic, backup: Backup, stored: Mapping[str, StoredFile], copy: GuestCopy, watch: CopyWatch,
+    host: Host,
+    restic: Restic,
+    backup: Backup,
+    stored: Mapping[str, StoredFile],
+    copy: GuestCopy,
+    watch: CopyWatch,
     limit_s: float,
-) -> ProofRecord:  # fmt: skip
+) -> ProofRecord:
     watch.check()
     with CopyGroup(host, [copy], watch.check) as group:
         group.keep(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.cluster_records import PROOF_LIMIT_S, PROVING
 from kvmha.actions.sandbox.copy_watch import ProofInterruptedError, node_obstacle
@@ -14,7 +16,6 @@ from kvmha.record import Record
 from kvmha.tools import restic
 from kvmha.tools.nbd import nbdkit
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.backup_records import ProofRecord
@@ -64,7 +65,8 @@ def can_prove(host: Host) -> bool:
 
 def choose_due_guest(host: Host) -> str | None:
     """Return the guest that this node starts from its backup now, unless another node starts one."""
-    known, now = cluster_records.read(host), host.wall_clock()
+    known = cluster_records.read(host)
+    now = host.wall_clock()
     if known is None or not can_prove(host):
         return None
     offset_s = schedule.local_offset_s(now)

@@ -6,6 +6,7 @@ Invariant: the backup that takes the place of a removed one counts, and has all 
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records
@@ -21,7 +22,6 @@ from kvmha.tools.pacemaker.cib import site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 from kvmha.tools.restic import NotRemovedError, format_time
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -44,7 +44,8 @@ def choose_old(host: Host, catalog: Catalog, settings: BackupSettings, guest: st
         lacking = [heir for heir in heirs if not catalog.has_all_pieces(heir)]
         if not lacking:
             break
-        counted, broken = [each for each in counted if each not in lacking], broken + lacking
+        counted = [each for each in counted if each not in lacking]
+        broken = broken + lacking
     if not counted:
         return ()
     # A later one may be about to be confirmed.
@@ -94,9 +95,10 @@ def choose_all_old(
     old = (each for guest in sorted({*guests, *pulled}) for each in choose_old(host, catalog, settings, guest))
     # A copy is placed by its own date until it is confirmed.
     return tuple(
-        each for each in old
+        each
+        for each in old
         if each.id not in needed and (is_finished(each) or each.at < held_at.get(each.guest, float("inf")))
-    )  # fmt: skip
+    )
 
 
 def remove_backups(restic: Restic, backups: Sequence[Backup], why: str, notes: Sequence[str] = ()) -> None:

@@ -5,6 +5,8 @@ Snapshots within images need nothing: they belong to the guest that has the imag
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import catalog, cluster_records, repository
 from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.live_cluster import read_definition
@@ -16,7 +18,6 @@ from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.restic import RepositoryMissingError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
     from kvmha.host import Host
@@ -77,7 +78,8 @@ class StoredCopies:
 
     def _refuse_foreign(self, restic: Restic, guest: str) -> None:
         """Raise UserError for the backups of another cluster, whose own guest would lose them."""
-        stored, known = catalog.Catalog(self._host, restic, guest), cluster_records.read_known(self._host)
+        stored = catalog.Catalog(self._host, restic, guest)
+        known = cluster_records.read_known(self._host)
         foreign = repository.find_foreign(self._host, stored, known, guest)
         if foreign is not None:
             raise UserError(f"{guest}: not renamed: " + repository.format_foreign(foreign))
@@ -99,12 +101,14 @@ class StoredCopies:
     def _find_snapshots(self) -> tuple[list[tuple[Host, list[StoredSnapshot]]], list[str]]:
         """Return the nodes with their snapshots, and those that may have some and do not tell, with the reason."""
         cluster = cluster_source.gather_live_snapshot(self._host)
-        by_node, silent = [], [f"{node.name}: offline" for node in cluster.members if not node.is_online]
-        for name, node in thin_replicas.node_hosts(self._host, cluster).items() if cluster.replicas else ():
-            try:
-                by_node.append((node, list(snapshot_volumes.find_snapshots(node).values())))
-            except CommandMissing:
-                continue
-            except CommandError as error:
-                silent.append(f"{name}: {error}")
+        by_node = []
+        silent = [f"{node.name}: offline" for node in cluster.members if not node.is_online]
+        if cluster.replicas:
+            for name, node in thin_replicas.node_hosts(self._host, cluster).items():
+                try:
+                    by_node.append((node, list(snapshot_volumes.find_snapshots(node).values())))
+                except CommandMissing:
+                    continue
+                except CommandError as error:
+                    silent.append(f"{name}: {error}")
         return by_node, silent

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.backup_store.catalog import find_backups
@@ -21,7 +22,6 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import MIB
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from contextlib import AbstractContextManager
@@ -38,9 +38,14 @@ if TYPE_CHECKING:
 
 
 def back_up_guest(
-    host: Host, settings: BackupSettings, guest: str, request: BackupRequest = USUAL, say: Say = say_nothing,
-    *, paused: Preparation | None = None,
-) -> BackupRecord:  # fmt: skip
+    host: Host,
+    settings: BackupSettings,
+    guest: str,
+    request: BackupRequest = USUAL,
+    say: Say = say_nothing,
+    *,
+    paused: Preparation | None = None,
+) -> BackupRecord:
     """Back up a guest that runs on this node, or on none, and return what the cluster is to know of it.
 
     The caller makes sure that this node makes no other backup meanwhile. ``paused`` is for a guest that waits for it,
@@ -61,18 +66,26 @@ class _PlannedError(Exception):
 
 
 def _back_up(
-    host: Host, settings: BackupSettings, guest: str, request: BackupRequest, say: Say, paused: Preparation | None,
-    *, ends_after_plan: bool = False,
-) -> BackupRecord:  # fmt: skip
+    host: Host,
+    settings: BackupSettings,
+    guest: str,
+    request: BackupRequest,
+    say: Say,
+    paused: Preparation | None,
+    *,
+    ends_after_plan: bool = False,
+) -> BackupRecord:
     def on_planned() -> None:
         if ends_after_plan:
             raise _PlannedError
 
     document = cib.query_document(host)
-    own, repository = settings.of_guest(guest), open_repository(host, settings)
+    own = settings.of_guest(guest)
+    repository = open_repository(host, settings)
     refuse_missing_programs(host)
     begun = host.now()
-    identity, result = live_cluster.find_running_guest(host, document, guest), None
+    identity = live_cluster.find_running_guest(host, document, guest)
+    result = None
     cluster_files = functools.partial(make_files, host, document, guest, identity.name if identity else guest)
     own = own if paused is None else own.replace(freeze=False)
     # Only the node that has read the backup before knows what has changed since.
@@ -114,9 +127,13 @@ def _back_up(
         system_log.write("kvmha", f"{guest}: {cost.warning}", priority=system_log.WARNING, fields=fields)
     system_log.write("kvmha", text, fields=fields)
     return BackupRecord(
-        at=stored.at, id=stored.id, node=node, seconds=host.now() - begun, is_frozen=stored.is_frozen,
+        at=stored.at,
+        id=stored.id,
+        node=node,
+        seconds=host.now() - begun,
+        is_frozen=stored.is_frozen,
         warning=cost.warning,
-    )  # fmt: skip
+    )
 
 
 def _open_view(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.catalog import protect_backup
@@ -26,7 +27,6 @@ from kvmha.policy.claims import READ
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -91,7 +91,9 @@ def read_guests(host: Host) -> tuple[str, ...]:
 
 def _may_be_due(host: Host) -> bool:
     """Tell by the configuration alone whether a backup is due on any node."""
-    guests, known, now = read_guests(host), cluster_records.read(host), host.wall_clock()
+    guests = read_guests(host)
+    known = cluster_records.read(host)
+    now = host.wall_clock()
     return known is not None and any(
         backup_plan.next_time(known, guest, now=now, utc_offset_s=local_offset_s(now)) <= now
         for guest in guests
@@ -113,10 +115,20 @@ def make_backup(host: Host, guest: str, order: RunOrder, say: Say = say_nothing)
     A dry run has a failure, or neither that nor a record. Raises HeldError if another command has the guest; UserError
     if no backups are set up, or another one is being made here; CommandError if the cluster does not answer.
     """
-    with operate(
-        host, "backup run", guest, kind=order.kind, remedy="the same command makes a new backup",
-        is_dry_run=order.is_dry_run, is_background=order.is_by_timer, wait_s=order.wait_s, say=say,
-    ) as operation, node_work.only_work(host, guest, wait_s=order.wait_s):  # fmt: skip
+    with (
+        operate(
+            host,
+            "backup run",
+            guest,
+            kind=order.kind,
+            remedy="the same command makes a new backup",
+            is_dry_run=order.is_dry_run,
+            is_background=order.is_by_timer,
+            wait_s=order.wait_s,
+            say=say,
+        ) as operation,
+        node_work.only_work(host, guest, wait_s=order.wait_s),
+    ):
         outcome = _back_up(host, operation, cluster_records.read_known(host), guest, order)
         operation.end(int(bool(outcome.failure)))
         return outcome
@@ -131,7 +143,8 @@ def try_backup(host: Host, guest: str, order: RunOrder) -> BackupOutcome:
 
 
 def _back_up(host: Host, operation: Operation, known: ClusterBackups, guest: str, order: RunOrder) -> BackupOutcome:
-    settings, before = known.settings, known.backups.get(guest, BackupRecord())
+    settings = known.settings
+    before = known.backups.get(guest, BackupRecord())
     with contextlib.ExitStack() as stack:
         try:
             foreign = repository.refuse_foreign(host, known, guest, override=order.override)

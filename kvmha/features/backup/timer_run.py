@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.guest_data import live_cluster
@@ -14,7 +15,6 @@ from kvmha.policy import backup_plan, backup_upkeep
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.systemd import timer_rest
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -59,7 +59,8 @@ def run_due_work(
 
 def _find_end_of_rest(host: Host) -> float:
     """Return a time before which nothing becomes due on this node, unless the configuration or its guests change."""
-    now, known = host.wall_clock(), cluster_records.read(host)
+    now = host.wall_clock()
+    known = cluster_records.read(host)
     document = cib.query_document(host, timeout=cluster_records.CLUSTER_TIMEOUT_S)
     if not node_work.is_idle(host) or node_work.list_marks(host, document.root):
         return now

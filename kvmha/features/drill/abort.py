@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.errors import UserError
@@ -13,7 +14,6 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -39,7 +39,9 @@ def abort_drill(host: Host, report: Callable[[str], None]) -> AbortResult:
     own_faults = faults.revert_fault(host)
     for name in own_faults:
         report(f"reverted on this node: {name}")
-    deadline, signalled, ended = host.now() + TIMEOUT_S, 0, ""
+    deadline = host.now() + TIMEOUT_S
+    signalled = 0
+    ended = ""
     # Each try waits for the lock.
     for _ in host.poll(TIMEOUT_S, 0.0):
         with lock.try_to_hold(host, timeout=lock.WAIT_S) as is_free:
@@ -49,7 +51,8 @@ def abort_drill(host: Host, report: Callable[[str], None]) -> AbortResult:
         pid, runner = _find_runner(host)
         # Once is enough: a runner that is reverting a fault notes the signal, and finishes that first.
         if pid and pid != signalled:
-            signalled, ended = pid, runner
+            signalled = pid
+            ended = runner
             report(f"ending {runner}")
             is_runner = partial(lock.is_holder_command, host, pid)
             host.kill(pid, SIGTERM, still=is_runner, wait=max(deadline - host.now(), 0.0))
@@ -61,7 +64,8 @@ def abort_drill(host: Host, report: Callable[[str], None]) -> AbortResult:
 
 def plan_abort(host: Host, report: Callable[[str], None]) -> AbortResult:
     """Return what an abort would do; nothing is changed. Raises UserError."""
-    own_faults, ended = faults.find_fault(host), ""
+    own_faults = faults.find_fault(host)
+    ended = ""
     for name in own_faults:
         report(f"would revert on this node: {name}")
     if lock.is_held(host):

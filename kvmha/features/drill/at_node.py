@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import claims
 from kvmha.cluster.downtime import drill_store
@@ -12,7 +13,6 @@ from kvmha.nodes import lock
 from kvmha.policy.claims import READ
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 

@@ -29,11 +29,22 @@ from kvmha.cluster.downtime.drill_records import (
 from kvmha.errors import UserError, no_such
 from kvmha.remedy import advise
 
-POWER_CUT, RESET, KERNEL_CRASH, HANG = "power-cut", "reset", "kernel-crash", "hang"
-REBOOT, SHUTDOWN = "reboot", "shutdown"
-LINK_DELAY, LINKS_CUT, PARTITION, SELF_FENCING = "link-delay", "links-cut", "partition", "self-fencing"
-QEMU_KILLED, SPLIT_BRAIN = "qemu-killed", "split-brain"
-DRAIN, MIGRATE, MIGRATE_ALL, ROLLING_REBOOT = "drain", "migrate", "migrate-all", "rolling-reboot"
+POWER_CUT = "power-cut"
+RESET = "reset"
+KERNEL_CRASH = "kernel-crash"
+HANG = "hang"
+REBOOT = "reboot"
+SHUTDOWN = "shutdown"
+LINK_DELAY = "link-delay"
+LINKS_CUT = "links-cut"
+PARTITION = "partition"
+SELF_FENCING = "self-fencing"
+QEMU_KILLED = "qemu-killed"
+SPLIT_BRAIN = "split-brain"
+DRAIN = "drain"
+MIGRATE = "migrate"
+MIGRATE_ALL = "migrate-all"
+ROLLING_REBOOT = "rolling-reboot"
 
 FENCING_TESTS = (POWER_CUT, SELF_FENCING)
 """The drills that prove a fencing level."""
@@ -71,69 +82,109 @@ def _daemon_killed(name: str, description: str) -> Drill:
     # With the fencer, the executor fails the monitors of the fence devices that run on its node.
     is_fencer = name == "pacemaker-fenced"
     return Drill(
-        name=f"{name}-killed", message=f"{name}, {description}, is killed on the node (SIGKILL)",
+        name=f"{name}-killed",
+        message=f"{name}, {description}, is killed on the node (SIGKILL)",
         undone=f"Pacemaker restarts it, or {FENCING_REVERTS}" + (f"; {DEVICES_CLEANED}" if is_fencer else ""),
-        aim=NODE, leads_to=ENDURED, is_destructive=True, event=("kill", "{node}"), hold_s=20.0,
+        aim=NODE,
+        leads_to=ENDURED,
+        is_destructive=True,
+        event=("kill", "{node}"),
+        hold_s=20.0,
         fails=FAILS_FENCING_THERE if is_fencer else "",
-    )  # fmt: skip
+    )
 
 
 def _daemon_stopped(name: str, description: str) -> Drill:
     return Drill(
-        name=f"{name}-stopped", message=f"{name}, {description}, is suspended on the node (SIGSTOP)",
+        name=f"{name}-stopped",
+        message=f"{name}, {description}, is suspended on the node (SIGSTOP)",
         undone=f"it is resumed, or {FENCING_REVERTS}; {TIMER}; {DEVICES_CLEANED}",
-        aim=NODE, leads_to=ENDURED, is_destructive=True, event=("kill", "{node}"), hold_s=60.0,
+        aim=NODE,
+        leads_to=ENDURED,
+        is_destructive=True,
+        event=("kill", "{node}"),
+        hold_s=60.0,
         fails=FAILS_FENCING_THERE,
-    )  # fmt: skip
+    )
 
 
 def _agent_killed(action: str, leads_to: str, description: str, *, made_on: str = TARGET) -> Drill:
     return Drill(
-        name=f"agent-killed-{action}", message=description,
+        name=f"agent-killed-{action}",
+        message=description,
         undone=f"{FENCING_REVERTS if leads_to == FENCED else GUEST_RESTARTED}; a timer ends the wait for the agent",
-        aim=GUEST, leads_to=leads_to, is_destructive=True, event=("fail", "{guest}"), hold_s=120.0, made_on=made_on,
-        hunts=True, fails=FAILS_GUEST,
-    )  # fmt: skip
+        aim=GUEST,
+        leads_to=leads_to,
+        is_destructive=True,
+        event=("fail", "{guest}"),
+        hold_s=120.0,
+        made_on=made_on,
+        hunts=True,
+        fails=FAILS_GUEST,
+    )
 
 
-# fmt: off
 FAMILIES: dict[str, tuple[Drill, ...]] = {
     "host": (
         Drill(
             name=POWER_CUT,
             message="the node's own fence device switches it off, without the cluster's knowledge",
             undone=f"{FENCING_REVERTS}; {STILL_OFF}",
-            aim=NODE, leads_to=FENCED, is_destructive=True, event=("kill", "{node}"), made_by=POWER, power="off",
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            event=("kill", "{node}"),
+            made_by=POWER,
+            power="off",
         ),
         Drill(
             name=RESET,
             message="the node's own fence device resets it, without the cluster's knowledge and without a shutdown",
             undone=f"{FENCING_REVERTS}; {STILL_OFF}",
-            aim=NODE, leads_to=FENCED, is_destructive=True, event=("kill", "{node}"), made_by=POWER, power="reboot",
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            event=("kill", "{node}"),
+            made_by=POWER,
+            power="reboot",
         ),
         Drill(
             name=KERNEL_CRASH,
             message="the node's kernel crashes (sysrq c); refused in a container, which shares the host's kernel",
             undone=FENCING_REVERTS,
-            aim=NODE, leads_to=FENCED, is_destructive=True, event=("kill", "{node}"), cuts_off=True,
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            event=("kill", "{node}"),
+            cuts_off=True,
         ),
         Drill(
             name=HANG,
             message="all processes of the node are suspended (SIGSTOP), its guests too; its kernel keeps running",
             undone=f"{FENCING_REVERTS}; one process is spared, and resumes all others when the time is over",
-            aim=NODE, leads_to=FENCED, is_destructive=True, event=("kill", "{node}"), hold_s=60.0,
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            event=("kill", "{node}"),
+            hold_s=60.0,
         ),
         Drill(
             name=REBOOT,
             message="the node reboots with a clean shutdown, without being drained first",
             undone=f"it boots by itself; {STILL_OFF}",
-            aim=NODE, leads_to=LEFT, is_destructive=True, event=("standby", "{node}"),
+            aim=NODE,
+            leads_to=LEFT,
+            is_destructive=True,
+            event=("standby", "{node}"),
         ),
         Drill(
             name=SHUTDOWN,
             message="the node shuts down cleanly and stays off, without being drained first",
             undone="its fence device switches it on again as soon as it is off",
-            aim=NODE, leads_to=LEFT, is_destructive=True, event=("standby", "{node}"),
+            aim=NODE,
+            leads_to=LEFT,
+            is_destructive=True,
+            event=("standby", "{node}"),
         ),
     ),
     "network": (
@@ -141,74 +192,124 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             name="link-cut",
             message="all packets between the node and the others on one corosync link are dropped, in both directions",
             undone=RULE_REMOVED,
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, event=("link", "{node}", "{link}"), hold_s=20.0,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            event=("link", "{node}", "{link}"),
+            hold_s=20.0,
             has_link=True,
         ),
         Drill(
             name="link-one-way",
             message="the node drops all packets that other nodes send it on one corosync link; its own packets go out",
             undone=RULE_REMOVED,
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, event=("link", "{node}", "{link}"), hold_s=20.0,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            event=("link", "{node}", "{link}"),
+            hold_s=20.0,
             has_link=True,
         ),
         Drill(
             name="link-loss",
             message="the node drops some of the packets that other nodes send it on one corosync link, at random",
             undone=RULE_REMOVED,
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=20.0, has_link=True,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=20.0,
+            has_link=True,
         ),
         Drill(
             name=LINK_DELAY,
             message="all packets that the node sends on the network of one corosync link are delayed",
             undone=f"the queueing discipline is removed; {TIMER}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=20.0, has_link=True,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=20.0,
+            has_link=True,
         ),
         Drill(
             name="link-mtu",
             message="packets of more than 1000 bytes between the node and the others are silently dropped on one link",
             undone=RULE_REMOVED,
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=30.0, has_link=True,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=30.0,
+            has_link=True,
         ),
         Drill(
             name=LINKS_CUT,
             message="the node drops all packets on all corosync links, in both directions; of two nodes, each is then "
             "alone",
             undone=f"{FENCING_REVERTS}; {TIMER}",
-            aim=NODE, leads_to=FENCED, is_destructive=True, event=("cut", "{node}"), hold_s=60.0, cuts_off=True,
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            event=("cut", "{node}"),
+            hold_s=60.0,
+            cuts_off=True,
         ),
         Drill(
             name="links-one-way",
             message="the node receives nothing on any corosync link; what it sends still arrives",
             undone=f"{FENCING_REVERTS}; {TIMER}",
-            aim=NODE, leads_to=FENCED, is_destructive=True, event=("cut", "{node}"), hold_s=60.0, cuts_off=True,
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            event=("cut", "{node}"),
+            hold_s=60.0,
+            cuts_off=True,
         ),
         Drill(
             name=PARTITION,
             message="every node drops all packets on all corosync links, so that each is alone and none has quorum; "
             "for clusters of three or more nodes",
             undone=RULES_REMOVED,
-            aim=CLUSTER, leads_to=PARTED, is_destructive=True, event=("cut", "{node}"), hold_s=30.0, made_on=EVERY,
+            aim=CLUSTER,
+            leads_to=PARTED,
+            is_destructive=True,
+            event=("cut", "{node}"),
+            hold_s=30.0,
+            made_on=EVERY,
             cuts_off=True,
         ),
         Drill(
             name="qdevice-lost",
             message="all packets between the nodes and the quorum device are dropped",
             undone=RULES_REMOVED,
-            aim=CLUSTER, leads_to=UNDISTURBED, is_destructive=False, event=("lose-device",), hold_s=30.0, made_on=EVERY,
+            aim=CLUSTER,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            event=("lose-device",),
+            hold_s=30.0,
+            made_on=EVERY,
         ),
         Drill(
             name="fencing-lost",
             message="no node can reach the node's fence devices",
             undone=f"{RULES_REMOVED}; {MONITORS_CLEANED_UP}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, event=("fail-fencing", "{node}"), hold_s=30.0,
-            made_on=EVERY, fails=FAILS_FENCING,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            event=("fail-fencing", "{node}"),
+            hold_s=30.0,
+            made_on=EVERY,
+            fails=FAILS_FENCING,
         ),
         Drill(
             name=SELF_FENCING,
             message="the node is cut off on all corosync links, and no fence device can be reached by network: its own "
             "watchdog, or sbd's disk, has to reset it",
             undone=f"{FENCING_REVERTS}; {RULES_REMOVED}; {MONITORS_CLEANED_UP}",
-            aim=NODE, leads_to=FENCED, is_destructive=True, hold_s=300.0, made_on=EVERY, cuts_off=True,
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            hold_s=300.0,
+            made_on=EVERY,
+            cuts_off=True,
             fails=FAILS_FENCING,
         ),
     ),
@@ -217,13 +318,20 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             name="corosync-killed",
             message="corosync is killed on the node (SIGKILL)",
             undone=FENCING_REVERTS,
-            aim=NODE, leads_to=FENCED, is_destructive=True, event=("kill", "{node}"),
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            event=("kill", "{node}"),
         ),
         Drill(
             name="corosync-stopped",
             message="corosync is suspended on the node (SIGSTOP)",
             undone=f"{FENCING_REVERTS}; {TIMER}",
-            aim=NODE, leads_to=FENCED, is_destructive=True, event=("kill", "{node}"), hold_s=60.0,
+            aim=NODE,
+            leads_to=FENCED,
+            is_destructive=True,
+            event=("kill", "{node}"),
+            hold_s=60.0,
         ),
         *(_daemon_killed(name, description) for name, description in PACEMAKER_DAEMONS.items()),
         *(_daemon_stopped(name, description) for name, description in PACEMAKER_DAEMONS.items()),
@@ -231,7 +339,11 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             name=QEMU_KILLED,
             message="the guest's QEMU process is killed (SIGKILL)",
             undone=GUEST_RESTARTED,
-            aim=GUEST, leads_to=RESTARTED, is_destructive=True, event=("fail", "{guest}"), fails=FAILS_GUEST,
+            aim=GUEST,
+            leads_to=RESTARTED,
+            is_destructive=True,
+            event=("fail", "{guest}"),
+            fails=FAILS_GUEST,
         ),
         _agent_killed("monitor", RESTARTED, "the guest's agent is killed during its next monitor"),
         _agent_killed("start", RESTARTED, "the guest's QEMU is killed, and then the agent that restarts it"),
@@ -244,13 +356,19 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             name="libvirt-killed",
             message="libvirt's daemon is killed on the node (SIGKILL)",
             undone="systemd restarts it",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=10.0,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=10.0,
         ),
         Drill(
             name="libvirt-stopped",
             message="libvirt's daemon is suspended on the node (SIGSTOP), for longer than a monitor's interval",
             undone=f"the daemon is resumed; {TIMER}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=25.0,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=25.0,
         ),
     ),
     "storage": (
@@ -258,32 +376,50 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             name="drbd-cut",
             message="all packets between the node's DRBD resources and their peers are dropped",
             undone=f"the rule is removed, and DRBD reconnects; {TIMER}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=20.0,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=20.0,
         ),
         Drill(
             name=SPLIT_BRAIN,
             message="the node's DRBD replicas are marked as written independently, as after a split brain, and DRBD "
             "disconnects; nothing is written to them, and the other node's replicas stay in use",
             undone=f"the node's replicas are discarded and resynchronized; {EACH_TIMER}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=True, hold_s=20.0, made_on=EVERY,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=True,
+            hold_s=20.0,
+            made_on=EVERY,
         ),
         Drill(
             name="disk-error",
             message="a device-mapper device (--path) that DRBD or a guest uses returns an error for every request",
             undone=f"its table is restored, and DRBD attaches the disk again; {TIMER}",
-            aim=NODE, leads_to=SURVIVED, is_destructive=True, hold_s=60.0, options=("path",),
+            aim=NODE,
+            leads_to=SURVIVED,
+            is_destructive=True,
+            hold_s=60.0,
+            options=("path",),
         ),
         Drill(
             name="device-full",
             message="a file fills the file system of --path (/var/lib/pacemaker)",
             undone=f"the file is removed, by a reboot too, and Pacemaker is told that it can write again; {TIMER}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=True, hold_s=25.0, options=("path",),
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=True,
+            hold_s=25.0,
+            options=("path",),
         ),
         Drill(
             name="nfs-lost",
             message="all packets between the node and the NFS servers of its file systems are dropped",
             undone=f"the rule is removed; {TIMER}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=True, hold_s=15.0,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=True,
+            hold_s=15.0,
         ),
     ),
     # No monitor may fail under load, and nobody may be fenced.
@@ -292,26 +428,41 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             name="cpu-load",
             message="two programs per processor keep the node's processors busy",
             undone=LOAD_ENDED,
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=30.0,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=30.0,
         ),
         Drill(
             name="memory-load",
             message="the node's free memory is allocated, except for 1 GiB or a tenth of all memory (or --size MiB "
             "are); the kernel's OOM killer takes this program first",
             undone=LOAD_ENDED,
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=True, hold_s=30.0, options=("size",),
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=True,
+            hold_s=30.0,
+            options=("size",),
         ),
         Drill(
             name="io-load",
             message="--size MiB (256) are written and flushed repeatedly on the node, in the folder --path (/var/tmp)",
             undone=f"the program ends, and its file is removed with it; {TIMER}",
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=30.0, options=("path", "size"),
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=30.0,
+            options=("path", "size"),
         ),
         Drill(
             name="network-load",
             message="the node sends to all others at full speed on the network of one corosync link",
             undone=LOAD_ENDED,
-            aim=NODE, leads_to=UNDISTURBED, is_destructive=False, hold_s=30.0, has_link=True,
+            aim=NODE,
+            leads_to=UNDISTURBED,
+            is_destructive=False,
+            hold_s=30.0,
+            has_link=True,
         ),
     ),
     "planned": (
@@ -319,31 +470,44 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             name=DRAIN,
             message="all guests are migrated away from the node, which is then returned to service",
             undone="the node leaves standby (kvmha undrain)",
-            aim=NODE, leads_to=MOVED, is_destructive=False, event=("standby", "{node}"), made_by=COMMANDS,
+            aim=NODE,
+            leads_to=MOVED,
+            is_destructive=False,
+            event=("standby", "{node}"),
+            made_by=COMMANDS,
         ),
         Drill(
             name=MIGRATE,
             message="the guest is live-migrated to another node and back",
             undone=GUEST_STAYS,
-            aim=GUEST, leads_to=MOVED, is_destructive=False, made_by=COMMANDS,
+            aim=GUEST,
+            leads_to=MOVED,
+            is_destructive=False,
+            made_by=COMMANDS,
         ),
         Drill(
             name=MIGRATE_ALL,
             message="every guest is live-migrated to another node and back, one after the other",
             undone=GUEST_STAYS,
-            aim=CLUSTER, leads_to=MOVED, is_destructive=False, made_by=COMMANDS,
+            aim=CLUSTER,
+            leads_to=MOVED,
+            is_destructive=False,
+            made_by=COMMANDS,
         ),
         Drill(
             name=ROLLING_REBOOT,
             message="each node but the one that runs the drill is drained, rebooted and returned to service, one after "
             "the other (for that one, run the drill reboot from another node)",
             undone=f"a node in standby leaves it; {STILL_OFF}",
-            aim=CLUSTER, leads_to=LEFT, is_destructive=True, event=("standby", "{node}"), made_by=COMMANDS,
+            aim=CLUSTER,
+            leads_to=LEFT,
+            is_destructive=True,
+            event=("standby", "{node}"),
+            made_by=COMMANDS,
             made_on=OTHERS,
         ),
     ),
 }
-# fmt: on
 
 DRILLS: tuple[Drill, ...] = tuple(
     drill.replace(family=family) for family, drills in FAMILIES.items() for drill in drills

@@ -7,6 +7,8 @@ end is checked by ``find_final_breaches``.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.host import CommandError
 from kvmha.policy.cluster_snapshot import REDUCED
@@ -15,7 +17,6 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -27,7 +28,11 @@ if TYPE_CHECKING:
 STATUS_INTERVAL_S = 1.0
 STATUS_TIMEOUT_S = 15.0
 
-TWICE, LEFT_FAILED, LEFT_UNMANAGED, AWAY, DISTURBED = "twice", "failed", "unmanaged", "away", "disturbed"
+TWICE = "twice"
+LEFT_FAILED = "failed"
+LEFT_UNMANAGED = "unmanaged"
+AWAY = "away"
+DISTURBED = "disturbed"
 ACKNOWLEDGED = "acknowledged"
 
 
@@ -165,11 +170,13 @@ class NodeWatch:
             overlaps += self._process_kernel_state(node, observation["asked"], ahead)
         return [
             Breach(
-                rule=TWICE, subject=twice.thing, at=twice.at,
+                rule=TWICE,
+                subject=twice.thing,
+                at=twice.at,
                 message=f"{twice.thing} was on {' and '.join(twice.holders)} at the same time",
             )
             for twice in overlaps
-        ]  # fmt: skip
+        ]
 
     def _process_cards(
         self, node: str, cards: Mapping[str, frozenset[str]], at: float, since: float
@@ -182,7 +189,8 @@ class NodeWatch:
 
     def _process_kernel_state(self, node: str, kernel_state: Mapping[str, Any], ahead: float) -> tuple[Duplicate, ...]:
         """Take what a node found by asking its kernel, which it does less often: its addresses, and DRBD."""
-        at, since = float(kernel_state["at"]) - ahead, float(kernel_state["since"]) - ahead
+        at = float(kernel_state["at"]) - ahead
+        since = float(kernel_state["since"]) - ahead
         held = {
             f"address {address}" for address in kernel_state.get("addresses", ()) if address in self._names.addresses
         }
@@ -194,7 +202,8 @@ class NodeWatch:
 
     def _track_guest(self, name: str, node: str, guest: Mapping[str, Any], at: float) -> None:
         """Note when a guest came up in a new process, and how far it has come there."""
-        place, pid = (name, node), int(guest.get("pid", 0))
+        place = (name, node)
+        pid = int(guest.get("pid", 0))
         if self._pids.get(place) != pid:
             self._pids[place] = pid
             self.processes[place] = at

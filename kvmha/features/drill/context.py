@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import BROKEN, ERROR, LATE
 from kvmha.features.drill import catalogue
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 

@@ -6,13 +6,14 @@ reports. A node that cannot be reached proves nothing; what two reachable nodes 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.alert import Alert
 from kvmha.features.drill.cluster_watch import ClusterNames, NodeWatch
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -43,7 +44,8 @@ def observe_nodes(
     """Observe for some seconds, or for ever; return how many duplicates were found, and which nodes never answered."""
     command = ("kvmha", "drill", "at-node", "watch", "--interval", f"{INTERVAL_S:g}")
     deadline = None if seconds is None else host.now() + seconds
-    measured, begun = host.now(), host.wall_clock()
+    measured = host.now()
+    begun = host.wall_clock()
     count = 0
     silent: frozenset[str] = frozenset()
     with ObserverStreams(access, nodes, *command) as streams:
@@ -68,9 +70,11 @@ def observe_nodes(
 def make_alert(breach: Breach) -> Alert:
     """Return the alert for a duplicate."""
     return Alert(
-        kind="double-run", subject=breach.subject, facts={"rule": breach.rule},
+        kind="double-run",
+        subject=breach.subject,
+        facts={"rule": breach.rule},
         sentence=f"{breach.message}. If both write to the same disk, its data is being destroyed: stop one of them now",
-    )  # fmt: skip
+    )
 
 
 def send_alert(host: Host, breach: Breach) -> None:

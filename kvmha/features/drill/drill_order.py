@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime.drill_records import (
     CLUSTER,
@@ -33,7 +34,6 @@ from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.policy import timing
 from kvmha.policy.drill_gates import Gate
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
@@ -74,15 +74,21 @@ def make_order(request: DrillRequest, drill: Drill, snapshot: ClusterSnapshot, h
     if request.path and not request.path.startswith("/"):
         raise UserError(f"--path: not an absolute path: {request.path}")
     return DrillOrder(
-        drill=drill.name, node=node, guest=guest, link=_choose_link(request, drill, host), hold_s=hold,
+        drill=drill.name,
+        node=node,
+        guest=guest,
+        link=_choose_link(request, drill, host),
+        hold_s=hold,
         limit_s=_parse_number("--limit", request.limit, 10, 3600),
         every_s=_parse_number("--every", request.every, 0.1, 60),
         percent=int(_parse_number("--percent", request.percent, 1, 99)),
         delay_ms=int(_parse_number("--delay", request.delay, 1, 10_000)),
-        nodes=_acting_nodes(drill, node, snapshot, own_name), guests=_moved_guests(drill, node, snapshot),
-        path=request.path or "", level=request.level,
+        nodes=_acting_nodes(drill, node, snapshot, own_name),
+        guests=_moved_guests(drill, node, snapshot),
+        path=request.path or "",
+        level=request.level,
         size_mib=int(_parse_number("--size", request.size, 1, 1024 * 1024)) if request.size else 0,
-    )  # fmt: skip
+    )
 
 
 def _choose_target(request: DrillRequest, drill: Drill, snapshot: ClusterSnapshot) -> tuple[str, str]:
@@ -175,9 +181,7 @@ def events_of(drill: Drill, order: DrillOrder) -> list[str]:
     # Of all nodes that are separated, one is left out: it stands for those that continue.
     nodes = order.targets if drill.aim == CLUSTER and "{node}" in drill.event else (order.node,)
     nodes = nodes[:-1] if drill.leads_to == PARTED else nodes[:1]
-    return [
-        event.format(node=node, guest=order.guest, link=order.link) for node in nodes for event in drill.event
-    ]  # fmt: skip
+    return [event.format(node=node, guest=order.guest, link=order.link) for node in nodes for event in drill.event]
 
 
 def predict(host: Host, source: Source, drill: Drill, order: DrillOrder, folder: str) -> Prediction:
@@ -186,9 +190,12 @@ def predict(host: Host, source: Source, drill: Drill, order: DrillOrder, folder:
     if not events:
         return Prediction(messages=(OUTCOME_TEXTS[drill.leads_to],))
     asking = Simulation(
-        host, source.text, read=source.read, folder=folder,
+        host,
+        source.text,
+        read=source.read,
+        folder=folder,
         bandwidth=source.bandwidth or timing.DEFAULT_BANDWIDTH_MIB_S,
-    )  # fmt: skip
+    )
     try:
         phase = asking.run(events).phases[0]
     except UserError as error:
@@ -199,12 +206,15 @@ def predict(host: Host, source: Source, drill: Drill, order: DrillOrder, folder:
         recovery = fate.answers or fate.back
         fates.append(
             Fate(
-                name=fate.name, how=fate.how, nodes=fate.after, limit_s=fate.limit_s,
+                name=fate.name,
+                how=fate.how,
+                nodes=fate.after,
+                limit_s=fate.limit_s,
                 back_s=round(recovery.usual_s, 2) if recovery is not None else None,
                 most_s=round(recovery.most_s, 2) if recovery is not None else None,
                 is_without_boot=fate.answers is None,
             )
-        )  # fmt: skip
+        )
     times = {moment.what: round(moment.ends.usual_s, 2) for moment in phase.moments if moment.ends is not None}
     cautions = tuple(f"{caution.subject}: {caution.said}" for caution in phase.cautions)
     return Prediction(messages=(OUTCOME_TEXTS[drill.leads_to], *cautions), fates=tuple(fates), times=times)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import statistics
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime.drill_records import BROKEN, PASSED
 from kvmha.policy.failover_timeline import ANSWERS, FENCED, FENCING_ASKED, LOST, STARTED
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -43,13 +43,20 @@ class Statistics(Record):
 
 def phase_times(outcome: Outcome) -> dict[str, float]:
     """Return what each phase of a failover took by itself, in seconds."""
-    first = {phase: min((m.at for m in outcome.moments if m.phase == phase), default=None) for phase in
-             (LOST, FENCING_ASKED, FENCED)}  # fmt: skip
-    started, answers = (max((m.at for m in outcome.moments if m.phase == phase), default=None) for phase in
-                        (STARTED, ANSWERS))  # fmt: skip
-    points = [("detection", 0.0, first[LOST]), ("decision", first[LOST], first[FENCING_ASKED]),
-              ("fencing", first[FENCING_ASKED], first[FENCED]), ("start", first[FENCED], started),
-              ("boot", started, answers)]  # fmt: skip
+    first = {
+        phase: min((m.at for m in outcome.moments if m.phase == phase), default=None)
+        for phase in (LOST, FENCING_ASKED, FENCED)
+    }
+    started, answers = (
+        max((m.at for m in outcome.moments if m.phase == phase), default=None) for phase in (STARTED, ANSWERS)
+    )
+    points = [
+        ("detection", 0.0, first[LOST]),
+        ("decision", first[LOST], first[FENCING_ASKED]),
+        ("fencing", first[FENCING_ASKED], first[FENCED]),
+        ("start", first[FENCED], started),
+        ("boot", started, answers),
+    ]
     return {
         name: round(end - start, 3)
         for name, start, end in points
@@ -92,7 +99,8 @@ def describe_comparison(outcome: Outcome, others: Sequence[Outcome]) -> str:
     if 1 / MIN_RATIO < ratio < MIN_RATIO:
         return f"about as fast as {count} ({recovery_s:.1f} s, {usual:.1f} s)"
     ratio_text = f"{ratio:.1f} times slower" if ratio > 1 else f"{1 / ratio:.1f} times faster"
-    own, phase_times_before = phase_times(outcome), [phase_times(other) for other in before]
+    own = phase_times(outcome)
+    phase_times_before = [phase_times(other) for other in before]
     changes = []
     for name, seconds in own.items():
         earlier = [times[name] for times in phase_times_before if name in times]
@@ -116,8 +124,10 @@ def compute_statistics(outcomes: Sequence[Outcome]) -> Statistics:
         for outcome in outcomes
     ]
     half = len(times) // 2
-    parts = [([s for seconds_of_run in times[first:last] for s in seconds_of_run], _minutes(outcomes[first:last]))
-             for first, last in ((0, len(times)), (0, half), (half, len(times)))]  # fmt: skip
+    parts = [
+        ([s for seconds_of_run in times[first:last] for s in seconds_of_run], _minutes(outcomes[first:last]))
+        for first, last in ((0, len(times)), (0, half), (half, len(times)))
+    ]
     rates = [len(recoveries_s) / minutes if minutes else None for recoveries_s, minutes in parts]
     means = [statistics.fmean(recoveries_s) if recoveries_s else None for recoveries_s, _ in parts]
     return Statistics(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.downtime.drill_records import (
     COMMANDS,
     ENDURED,
@@ -18,7 +20,6 @@ from kvmha.features.drill import cluster_watch, evaluation, inject
 from kvmha.features.drill.catalogue import DRAIN, MIGRATE, MIGRATE_ALL, SHUTDOWN
 from kvmha.host import CommandError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.drill.context import DrillContext
 
@@ -71,7 +72,8 @@ def was_fenced(context: DrillContext) -> bool:
 
 def accept_late_fencings(context: DrillContext) -> None:
     """Report the fencings that the end of a partition may bring, and count them as no disturbance."""
-    status, baseline = context.watcher.status, context.baseline
+    status = context.watcher.status
+    baseline = context.baseline
     if context.drill.leads_to != PARTED or status is None or context.struck_at is None:
         return
     late = evaluation.find_fencings_after_partition(baseline, status, context.struck_at + context.order.hold_s)
@@ -189,7 +191,8 @@ def _query_kill_time(context: DrillContext, node: str) -> float | None:
 
 def _all_recovered(context: DrillContext) -> bool:
     """Tell whether all guests run again, and not by an old status on the target."""
-    status, inputs = context.watcher.status, context.inputs
+    status = context.watcher.status
+    inputs = context.inputs
     if status is None:
         return False
     # It was gone, or nobody would ask; one that boots at once may have its guests before anybody else does.
@@ -211,7 +214,8 @@ def _all_recovered(context: DrillContext) -> bool:
 
 
 def _is_guest_restarted(context: DrillContext) -> bool:
-    since, guest = context.struck_at or 0, context.order.guest
+    since = context.struck_at or 0
+    guest = context.order.guest
     started = [at for (name, _), at in context.watcher.processes.items() if name == guest and at > since]
     return bool(started) and _is_guest_running(context)
 

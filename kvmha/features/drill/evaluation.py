@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.downtime.drill_records import (
     ENDURED,
     LATE,
@@ -22,7 +24,6 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import cluster_log
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -36,8 +37,9 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 30.0
 
-MAX_LINES, MAX_LINE_LENGTH = 3000, 300
-"""Of the journals: more lines, and longer ones, are not read by anybody."""
+# Of the journals: more lines, and longer ones, are not read by anybody.
+MAX_LINES = 3000
+MAX_LINE_LENGTH = 300
 
 
 class Baseline(Record):
@@ -105,7 +107,8 @@ def _find_disturbances(
         problems += [(name, f"{name} was fenced at {when}") for name, when in fenced]
     if leads_to in (UNDISTURBED, SURVIVED) or (leads_to == ENDURED and not fenced):
         for name, pid in baseline.pids.items():
-            before, is_now = baseline.status.resource(name), now.resource(name)
+            before = baseline.status.resource(name)
+            is_now = now.resource(name)
             if before is not None and is_now is not None and before.nodes != is_now.nodes:
                 if leads_to != SURVIVED or (name, " ".join(is_now.nodes)) not in watcher.migrated:
                     how = " without a live migration" if leads_to == SURVIVED else ""
@@ -191,12 +194,21 @@ def add_measurements(
         return outcome
     order = outcome.order
     observations = timeline.Observations(
-        struck_at=outcome.struck_at, until=until, node=order.guest or order.node, entries=tuple(entries),
-        processes=watcher.processes, running=watcher.running, agents=watcher.agents, promoted=watcher.promoted,
+        struck_at=outcome.struck_at,
+        until=until,
+        node=order.guest or order.node,
+        entries=tuple(entries),
+        processes=watcher.processes,
+        running=watcher.running,
+        agents=watcher.agents,
+        promoted=watcher.promoted,
         disks=inputs.disks,
-        answers=clients.answers, stalls=tuple(clients.stalls), back_at=back_at, undone_at=undone_at,
+        answers=clients.answers,
+        stalls=tuple(clients.stalls),
+        back_at=back_at,
+        undone_at=undone_at,
         fenced_at=_find_fencing_time(watcher.status, order.node, outcome.struck_at),
-    )  # fmt: skip
+    )
     names = tuple(dict.fromkeys((*inputs.uuids, *inputs.known.addresses.values())))
     moments = timeline.build_timeline(observations, names)
     status = watcher.status

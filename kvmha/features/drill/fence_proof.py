@@ -7,6 +7,8 @@ their timers have done it, and the results are shown with their age.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.alert import Alert
@@ -22,7 +24,6 @@ from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -72,7 +73,8 @@ def try_here(
     access: NodeAccess, facts: Facts, paths: Sequence[FencePath], *, count: int, report: Callable[[str], None]
 ) -> None:
     """Try those paths that this node would use, record the results, and send an alert for each failure."""
-    host, own_paths = access.host, [path for path in paths if path.node == access.here]
+    host = access.host
+    own_paths = [path for path in paths if path.node == access.here]
     for name in sorted({path.device for path in own_paths}):
         report(f"trying {name} from {access.here}")
     status = _query_status(host)
@@ -95,9 +97,11 @@ def _query_status(host: Host) -> crm_mon.ClusterStatus | None:
 
 def _failure_alert(trial: FenceTrial) -> Alert:
     return Alert(
-        kind="fence-path-failed", subject=trial.target, facts={"device": trial.device, "node": trial.node},
+        kind="fence-path-failed",
+        subject=trial.target,
+        facts={"device": trial.device, "node": trial.node},
         sentence=f"{trial.target}: cannot be fenced from {trial.node} by {trial.device}: {trial.said}",
-    )  # fmt: skip
+    )
 
 
 def try_on_other_nodes(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import drill_store
@@ -14,7 +16,6 @@ from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import advise, join, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Protocol
 
@@ -107,6 +108,8 @@ def _check_gates(request: DrillRequest, prepared: Prepared) -> None:
 def _invariant_alert(outcome: Outcome) -> Alert:
     order = outcome.order
     return Alert(
-        kind="drill-broken", subject=order.guest or order.node, facts={"drill": order.drill, "id": outcome.id},
+        kind="drill-broken",
+        subject=order.guest or order.node,
+        facts={"drill": order.drill, "id": outcome.id},
         sentence=f"drill {order.drill}: an invariant did not hold: {outcome.message}",
-    )  # fmt: skip
+    )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER
@@ -12,7 +13,6 @@ from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.downtime.drill_records import DrillOrder
     from kvmha.features.drill.context import DrillContext, DrillInputs
@@ -43,7 +43,8 @@ def inject_fault(context: DrillContext) -> None:
 
 def _inject_on_targets(context: DrillContext) -> None:
     """Have all targets inject the fault on themselves; at the same moment if it separates them."""
-    host, nodes = context.host, context.order.targets
+    host = context.host
+    nodes = context.order.targets
     at = host.wall_clock() + START_DELAY_S if context.drill.leads_to == PARTED else 0.0
     sent = host.wall_clock()
     calls = [lambda node=node: _request_fault(context, node, at) for node in nodes]
@@ -54,7 +55,8 @@ def _inject_on_targets(context: DrillContext) -> None:
 
 def switch_power(context: DrillContext, action: str) -> None:
     """Switch the target's power by its fence device. Raises DrillStopped, CommandError, UserError, OSError."""
-    host, order = context.host, context.order
+    host = context.host
+    order = context.order
     facts = fence_trials.gather_facts(host)
     devices = fence_trials.select_devices(facts, order.node, context.access.here, order.level)
     context.struck_at = host.wall_clock()
@@ -70,10 +72,18 @@ def switch_power(context: DrillContext, action: str) -> None:
 def describe_fault(order: DrillOrder, inputs: DrillInputs, drill_id: str) -> dict[str, object]:
     """Return the fault that a node is to inject on itself."""
     return {
-        "name": order.drill, "id": drill_id, "hold_s": order.hold_s, "links": (order.link,) if order.link else (),
-        "name_of_guest": order.guest, "uuid": inputs.uuids.get(order.guest, ""), "percent": order.percent,
-        "delay_ms": order.delay_ms, "target": order.node, "path": order.path, "size_mib": order.size_mib,
-    }  # fmt: skip
+        "name": order.drill,
+        "id": drill_id,
+        "hold_s": order.hold_s,
+        "links": (order.link,) if order.link else (),
+        "name_of_guest": order.guest,
+        "uuid": inputs.uuids.get(order.guest, ""),
+        "percent": order.percent,
+        "delay_ms": order.delay_ms,
+        "target": order.node,
+        "path": order.path,
+        "size_mib": order.size_mib,
+    }
 
 
 def inject_on_node(context: DrillContext, node: str) -> float:

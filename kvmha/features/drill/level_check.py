@@ -5,6 +5,8 @@ Invariant: the cluster knows of a test before anything is switched, so one that 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.downtime.drill_records import BROKEN, Breach
 from kvmha.cluster.facts import fence_levels
 from kvmha.cluster.state import fence_trials
@@ -19,7 +21,6 @@ from kvmha.policy.level_tests import BEGUN, FAILED, PASSED, LevelTest
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 

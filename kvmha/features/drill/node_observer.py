@@ -7,6 +7,7 @@ It runs on every node during a drill. Each observation is a line of JSON, with t
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.policy import disk_places
@@ -21,7 +22,6 @@ from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.network import ip_address
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.replica import Replica
@@ -52,7 +52,8 @@ class NodeObserver:
 
     def observe(self) -> dict[str, object]:
         """Return one observation; ``since`` is the start of the previous one, after which a guest executed."""
-        since, self._observed_at = self._observed_at, self._host.wall_clock()
+        since = self._observed_at
+        self._observed_at = self._host.wall_clock()
         guests: dict[str, dict[str, object]] = {}
         used: dict[int, int] = {}
         started = [each.guest for each in started_domains.read_others(self._host, "")]

@@ -7,6 +7,7 @@ it so. After hours it may be off because somebody has opened it.
 from __future__ import annotations
 
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import AT_NODE
@@ -19,7 +20,6 @@ from kvmha.policy.fencing_proof import format_age
 from kvmha.remedy import advise
 from kvmha.tools.linux import processes
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
@@ -45,9 +45,11 @@ def revert_orphaned(access: NodeAccess, *, is_confirmed: bool = False) -> tuple[
     ``is_confirmed``: however old they are. Raises UserError for what could not be reverted, which the next command
     retries; and TooOld.
     """
-    host, messages = access.host, []
+    host = access.host
+    messages = []
     for record in drill_store.find_unfinished(host):
-        name, order = str(record["id"]), drill_store.parse_order(record["order"])
+        name = str(record["id"])
+        order = drill_store.parse_order(record["order"])
         drill = catalogue.find_drill(order.drill)
         is_old = not is_confirmed and _check_age(host, record)
         _stop_commands(host, name)
@@ -91,7 +93,8 @@ def guard_runner(access: NodeAccess) -> Iterator[str]:
 
     Raises UserError for what could not be undone.
     """
-    host, had_runner = access.host, False
+    host = access.host
+    had_runner = False
     for _ in host.poll(float("inf"), POLL_INTERVAL_S):
         if not host.exists(drill_store.UNFINISHED_MARKER):
             return
@@ -109,7 +112,8 @@ def guard_runner(access: NodeAccess) -> Iterator[str]:
 
 def _check_age(host: Host, record: dict[str, Any]) -> bool:
     """Tell whether a drill is old. Raises TooOld if an old one may have left a node off or in standby."""
-    order, age = drill_store.parse_order(record["order"]), host.wall_clock() - _recorded_at(record)
+    order = drill_store.parse_order(record["order"])
+    age = host.wall_clock() - _recorded_at(record)
     drill = catalogue.find_drill(order.drill)
     if age > MAX_AGE_S and (drill.takes_node or drill.name == catalogue.DRAIN):
         raise TooOld(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.downtime import write_check
 from kvmha.cluster.downtime.drill_records import NODE, Drill, DrillOrder, Prediction
@@ -19,7 +21,6 @@ from kvmha.tools.network import service_clients
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -45,9 +46,13 @@ def prepare_drill(request: DrillRequest, host: Host) -> Prepared:
     """Read the cluster, and return all that the drill needs. Raises UserError, CommandError."""
     drill = catalogue.find_drill(request.drill)
     wanted = preconditions.override(
-        preconditions.read_preconditions(host), prefix="--", window=request.window,
-        backup_command=request.backup_command, backup_file=request.backup_file, backup_age=request.backup_age,
-    )  # fmt: skip
+        preconditions.read_preconditions(host),
+        prefix="--",
+        window=request.window,
+        backup_command=request.backup_command,
+        backup_file=request.backup_file,
+        backup_age=request.backup_age,
+    )
     access = NodeAccess(host)
     with crm_simulate.temporary_folder() as folder:
         files = ClusterFiles(description=request.description)
@@ -110,10 +115,8 @@ def _gather_inputs(
         guests[guest.name] = uuid
         names[name or guest.name] = guest.name
     addresses = service_targets.find_addresses(cib, snapshot)
-    watched, written = (
-        [service_clients.parse_target(text) for text in request.watch],
-        tuple(write_check.parse_service(text) for text in request.writes),
-    )
+    watched = [service_clients.parse_target(text) for text in request.watch]
+    written = tuple(write_check.parse_service(text) for text in request.writes)
     for option, targets in (("--watch", watched), ("--writes", written)):
         _check_names(option, (resource.name for resource in targets), (*guests, *addresses.values()))
     elsewhere = [node.name for node in snapshot.members if node.is_usable and node.name != order.node]

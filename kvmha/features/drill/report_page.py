@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime.drill_records import ABORTED, ERROR, PASSED
 from kvmha.cluster.html import charts, html_page
@@ -11,7 +12,6 @@ from kvmha.features.drill import catalogue, drill_statistics
 from kvmha.policy import failover_timeline
 from kvmha.tools.xml_text import escape
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -39,12 +39,15 @@ def _tiles(outcome: Outcome) -> str:
     measured = [recovery for recovery in outcome.recoveries if recovery.took is not None]
     longest = max(measured, key=lambda recovery: recovery.took or 0.0, default=None)
     tiles = [
-        (f"{longest.took:.1f} s", f"longest outage: {longest.name}") if longest is not None and longest.took is not None
+        (f"{longest.took:.1f} s", f"longest outage: {longest.name}")
+        if longest is not None and longest.took is not None
         else ("none", "no outage"),
         (f"{outcome.took_s:.0f} s", "from start to end"),
-        (str(len(outcome.breaches)) if outcome.breaches else "all held", "invariants" + (" broken" * bool(
-            outcome.breaches))),
-    ]  # fmt: skip
+        (
+            str(len(outcome.breaches)) if outcome.breaches else "all held",
+            "invariants" + (" broken" if outcome.breaches else ""),
+        ),
+    ]
     tiles += [
         (f"{len(result.lost)} of {result.acknowledged}", f"acknowledged writes lost: {result.name}")
         for result in outcome.written
@@ -85,15 +88,40 @@ def _format_cell(value: float | None) -> str:
 def _recoveries(outcome: Outcome) -> str:
     if not outcome.recoveries:
         return ""
-    head = ("", "on", "storage ready", "start asked", "process up", "started", "guest agent", "answers",
-            "client waited", "predicted", "limit")  # fmt: skip
+    head = (
+        "",
+        "on",
+        "storage ready",
+        "start asked",
+        "process up",
+        "started",
+        "guest agent",
+        "answers",
+        "client waited",
+        "predicted",
+        "limit",
+    )
     rows = [
-        (recovery.name, recovery.node, *map(_format_cell, (
-            recovery.storage_ready, recovery.start_asked, recovery.process_up, recovery.started, recovery.guest_agent,
-            recovery.answers, recovery.gap_s, recovery.expected_s, recovery.limit_s,
-        )))
+        (
+            recovery.name,
+            recovery.node,
+            *map(
+                _format_cell,
+                (
+                    recovery.storage_ready,
+                    recovery.start_asked,
+                    recovery.process_up,
+                    recovery.started,
+                    recovery.guest_agent,
+                    recovery.answers,
+                    recovery.gap_s,
+                    recovery.expected_s,
+                    recovery.limit_s,
+                ),
+            ),
+        )
         for recovery in outcome.recoveries
-    ]  # fmt: skip
+    ]
     late = [recovery.name for recovery in outcome.recoveries if recovery.is_late]
     late_html = f'<p class="ill">Over their limit: {escape(", ".join(late))}</p>' if late else ""
     key = '<p class="dim">Dashed line: predicted. Solid line: limit.</p>'
@@ -161,8 +189,15 @@ def render_junit(outcome: Outcome) -> str:
     """Return the drill as JUnit XML: a case for its course, one for its invariants, one for each promised limit."""
     order = outcome.order
     name = f"{order.drill} {order.guest or order.node}"
-    cases = [_case(name, "course", outcome.message if outcome.result not in (PASSED, "broken") else "",
-                   outcome.took_s, is_error=outcome.result in (ABORTED, ERROR))]  # fmt: skip
+    cases = [
+        _case(
+            name,
+            "course",
+            outcome.message if outcome.result not in (PASSED, "broken") else "",
+            outcome.took_s,
+            is_error=outcome.result in (ABORTED, ERROR),
+        )
+    ]
     cases.append(_case(name, "invariants", "; ".join(breach.message for breach in outcome.breaches), 0.0))
     for recovery in outcome.recoveries:
         if recovery.limit_s is not None and recovery.took is not None:

@@ -6,6 +6,8 @@ killed leaves that to the target's timer and to the next command.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import kvmha
 from kvmha.cluster.downtime import drill_records, drill_store
 from kvmha.cluster.downtime.drill_records import (
@@ -31,7 +33,6 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.tools.network.service_clients import Clients
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -74,7 +75,8 @@ class DrillRunner:
     def run(self) -> Outcome:
         """Run the drill, and return its outcome. Raises UserError and CommandError only before the fault."""
         context = self.context
-        begun, begun_at = self.host.now(), self.host.wall_clock()
+        begun = self.host.now()
+        begun_at = self.host.wall_clock()
         names = self.inputs.nodes
         with (
             self._interruption,
@@ -88,7 +90,8 @@ class DrillRunner:
             context.log_event(drill_records.BEGINS)
             result, message = self._inject_and_recover()
             if failure := self._level_check.finish():
-                result, message = BROKEN, message if failure in message else failure
+                result = BROKEN
+                message = message if failure in message else failure
             written = writers.stop_and_verify()
             breaches = evaluation.find_lost_records(written, self.host.wall_clock())
             if result in (PASSED, LATE):
@@ -109,23 +112,40 @@ class DrillRunner:
             begun_at=begun_at, written=written, took_s=round(self.host.now() - begun, 1)
         )
         outcome = evaluation.add_measurements(
-            outcome, self.inputs, watcher, context.clients, journals.entries, until=end, back_at=context.back_at,
+            outcome,
+            self.inputs,
+            watcher,
+            context.clients,
+            journals.entries,
+            until=end,
+            back_at=context.back_at,
             undone_at=context.undone_at,
-        )  # fmt: skip
+        )
         return evaluation.apply_limits(outcome)
 
     # ------------------------------------------------------------ the parts
 
     def _make_outcome(self, result: str, message: str, offsets: dict[str, float]) -> Outcome:
-        context, stalls = self.context, self.context.clients.stalls
+        context = self.context
+        stalls = self.context.clients.stalls
         return Outcome(
-            id=context.id, order=context.order, cluster=self.inputs.cluster, version=kvmha.__version__, begun_at=0.0,
-            struck_at=context.struck_at, result=result, message=message, expected=self.inputs.expected,
-            gates=self.inputs.gates, breaches=tuple(context.breaches), looks=context.watcher.observations,
+            id=context.id,
+            order=context.order,
+            cluster=self.inputs.cluster,
+            version=kvmha.__version__,
+            begun_at=0.0,
+            struck_at=context.struck_at,
+            result=result,
+            message=message,
+            expected=self.inputs.expected,
+            gates=self.inputs.gates,
+            breaches=tuple(context.breaches),
+            looks=context.watcher.observations,
             offsets={node: round(value, 4) for node, value in offsets.items()},
             longest_pause_s=round(context.watcher.longest_pause, 3),
-            stalled_s=round(sum(end - start for start, end in stalls), 3), log=tuple(context.log),
-        )  # fmt: skip
+            stalled_s=round(sum(end - start for start, end in stalls), 3),
+            log=tuple(context.log),
+        )
 
     def _take_baseline(
         self, watcher: cluster_watch.ClusterWatch, streams: ObserverStreams, writers: Writers
@@ -159,20 +179,25 @@ class DrillRunner:
 
     def _inject_and_recover(self) -> tuple[str, str]:
         """Inject the fault, wait, revert it, and wait for the recovery; return the result and a message."""
-        result, message, trouble = "", "", ""
+        result = ""
+        message = ""
+        trouble = ""
         try:
             result, message = self._inject_and_wait()
             # Here, and not below: between the two somebody could keep it from being undone.
             self._interruption.defer()
         except KeyboardInterrupt:
-            result, message = ABORTED, INTERRUPTED
+            result = ABORTED
+            message = INTERRUPTED
         finally:
             trouble = self._try_revert()
         self._level_check.record_failure()
         if self._interruption.was_interrupted and result == PASSED:
-            result, message = ABORTED, INTERRUPTED
+            result = ABORTED
+            message = INTERRUPTED
         if trouble:
-            result, message = (ERROR if result == PASSED else result), "; ".join(filter(None, (message, trouble)))
+            result = ERROR if result == PASSED else result
+            message = "; ".join(filter(None, (message, trouble)))
         # Whether it has passed is known only after the recovery.
         self.context.report("waiting for the recovery" if result == PASSED else f"ended: {result} {message}".rstrip())
         try:
@@ -182,7 +207,8 @@ class DrillRunner:
             if result == PASSED:
                 result, message = stop.result, str(stop)
         except KeyboardInterrupt:
-            result, message = ABORTED, f"{INTERRUPTED} while the cluster recovered"
+            result = ABORTED
+            message = f"{INTERRUPTED} while the cluster recovered"
         return result, message
 
     def _inject_and_wait(self) -> tuple[str, str]:
@@ -215,7 +241,8 @@ class DrillRunner:
 
     def _revert(self) -> None:
         """Revert the fault without interruption; signals are handled afterwards."""
-        context, order = self.context, self.context.order
+        context = self.context
+        order = self.context.order
         self._interruption.defer()
         if context.command_pid:
             # The command of a move aborts it; ^C would not do, which a shell has its background ignore.
@@ -238,7 +265,8 @@ class DrillRunner:
 
     def _wait_recovered(self) -> None:
         """Wait until the cluster is as well as before, or the time is over."""
-        context, watcher = self.context, self.context.watcher
+        context = self.context
+        watcher = self.context.watcher
         context.observe_for(SETTLE_S if context.drill.leads_to in (UNDISTURBED, SURVIVED) else 2.0)
         if context.drill.fails:
             self._clean_up_failures()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition, libvirt_access, node_objections, safety
 from kvmha.actions.command_frame.frame import UnfinishedError
@@ -23,7 +24,6 @@ from kvmha.tools.libvirt import libvirt_autostart
 from kvmha.tools.pacemaker.cib import target_role
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -69,7 +69,8 @@ def add_guest(
             live.records, definition.parse(text, source).name if is_file else source, fields
         )
     with claim_guests(host, options, name, kind=CONTROL, details=source) as (operation, store):
-        resource, move = _find_resource(store.live, source), None
+        resource = _find_resource(store.live, source)
+        move = None
         if is_stopped and resource is not None:
             _refuse_wanted(store.live, resource)
         if resource is not None and takeover.is_needed(resource):
@@ -111,7 +112,8 @@ def _refuse_wanted(live: Document, resource: Resource) -> None:
 
 def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
     """Raise UserError if --stopped would end a guest that runs: the cluster stops what it finds of a stopped one."""
-    resource, new = store.live.records.resource(planned.name), planned.definition
+    resource = store.live.records.resource(planned.name)
+    new = planned.definition
     if resource is not None:
         _refuse_wanted(store.live, resource)
     elif nodes := store.list_running(planned):
@@ -121,9 +123,11 @@ def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
 
 def _take_over(operation: Operation, store: GuestStore, resource: Resource, planned: Takeover) -> Move:
     """Have the cluster keep the definition of a guest that it runs already."""
-    host, online = store.host, safety.list_online(store.status)
+    host = store.host
+    online = safety.list_online(store.status)
     if not resource.params.get("definition") and planned.stored is not None:
-        new, here = definition.parse(planned.stored.xml, resource.id), safety.own_node(host, store.status)
+        new = definition.parse(planned.stored.xml, resource.id)
+        here = safety.own_node(host, store.status)
         node_objections.refuse_mistake(host, resource.id, new, here)
         store.refuse(takeover.find_snapshots(host, resource, planned.domain, online))
         store.report_limits(resource.id, new.xml)
@@ -151,7 +155,8 @@ def return_definition(host: Host, name: str, path: str, options: ChangeOptions) 
         planned = takeover.plan_return(host, resource, path)
         if takeover.is_returned(store.live.root, resource, planned):
             return Move(guest=resource.id, result="unchanged")
-        here, is_kept = safety.own_node(host, store.status), bool(resource.params.get("definition"))
+        here = safety.own_node(host, store.status)
+        is_kept = bool(resource.params.get("definition"))
         others = tuple(node.name for node in store.status.nodes if node.name != here and node.is_online)
         if is_kept:
             _require_all_nodes(
@@ -174,8 +179,9 @@ def _require_all_nodes(store: GuestStore, path: str, failures: Sequence[str], *,
     errors = [f"{path}: not written on {failure}" for failure in (*failures, *offline)]
     if errors and not store.options.is_overridden:
         raise UserError(join("\n", (*errors, "the cluster keeps the definition (--override continues)")))
-    for error in errors if warns else ():
-        store.options.warn(f"{error} (copy it there)")
+    if warns:
+        for error in errors:
+            store.options.warn(f"{error} (copy it there)")
 
 
 def _name_place(planned: Takeover) -> str:
@@ -188,7 +194,8 @@ def _describe_move(store: GuestStore, planned: Takeover) -> Move:
 
 
 def _move_definition(store: GuestStore, planned: Takeover) -> Move:
-    name, report = planned.swap.resource, store.options.report
+    name = planned.swap.resource
+    report = store.options.report
     predict = functools.partial(stopped_resources.predict_stopped, store.host)
     try:
         proof = takeover.run_takeover(store.host, planned, report, predict)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.images import catalog, node_copies
@@ -20,7 +21,6 @@ from kvmha.tools.domain.next_start import BOOT_ONCE
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.device_changes import LOCKED
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.guest_config.guest_store import ChangeOptions
     from kvmha.features.guests.live_guest import LiveGuest
@@ -42,13 +42,20 @@ class MediumChange(Record):
 
 
 def change_medium(
-    host: Host, name: str, image: str, options: ChangeOptions, *, drive: str = "", boots_once: bool = False,
+    host: Host,
+    name: str,
+    image: str,
+    options: ChangeOptions,
+    *,
+    drive: str = "",
+    boots_once: bool = False,
     is_forced: bool = False,
-) -> MediumChange:  # fmt: skip
+) -> MediumChange:
     """Insert an image by its name or path, or for none eject the medium. Raises UserError, CommandError."""
     with claim_devices(host, name, options, image or "--eject", drive) as guest:
         path = _find_path(guest, image) if image else ""
-        target, xml = _choose_drive(guest, path, drive), guest.xml
+        target = _choose_drive(guest, path, drive)
+        xml = guest.xml
         if boots_once and (parse_tree(xml).findtext("on_reboot") or "restart").strip() == "destroy":
             remedy = "change the boot order instead, with " + advise(
                 f"kvmha guest set {name} boot=ORDER", blanks=["boot=ORDER"]
@@ -105,7 +112,8 @@ def _with_medium(xml: str, target: str, path: str) -> str:
 
 def _choose_drive(guest: LiveGuest, path: str, wanted: str) -> str:
     """Return the target of the drive that is meant; empty if there is none. Raises UserError if several may be."""
-    defined, running = drives.list_drives(guest.xml), drives.list_drives(guest.running_xml)
+    defined = drives.list_drives(guest.xml)
+    running = drives.list_drives(guest.running_xml)
     # A drive that only the running guest has can still be emptied.
     targets = list(dict.fromkeys(drive.target for drive in (*defined, *(() if path else running))))
     if wanted and wanted not in targets:
@@ -127,7 +135,7 @@ def _add_drive(guest: LiveGuest) -> tuple[str, str]:
     has_scsi = ("scsi", 0) in addresses.list_controllers(parse_tree(guest.xml))
     taken = [disk.target for disk in parse_disks(guest.running_xml)] if guest.node else []
     try:
-        return drives.add_drive(guest.xml, bus="scsi" * has_scsi, taken=taken)
+        return drives.add_drive(guest.xml, bus="scsi" if has_scsi else "", taken=taken)
     except drives.BusFullError as error:
         remedy = "add one on another bus with " + advise(f"kvmha guest edit {guest.name}")
         raise UserError(f"{guest.name}: has no CD drive, and its {error} bus is full", remedy) from None
@@ -161,7 +169,9 @@ def _name_medium(source: str) -> str:
 
 
 def _report(guest: LiveGuest, change: MediumChange, obstacle: str) -> None:
-    name, report, medium = guest.name, guest.options.report, _name_medium(change.source)
+    name = guest.name
+    report = guest.options.report
+    medium = _name_medium(change.source)
     if not change.drive:
         report(f"{name}: unchanged, it has no CD drive")
     elif obstacle:
@@ -170,7 +180,7 @@ def _report(guest: LiveGuest, change: MediumChange, obstacle: str) -> None:
         report(f"{name}: unchanged, {change.drive} has {medium}")
     else:
         what = f"{medium} in {change.drive}" if change.source else f"the medium of {change.drive}"
-        report(f"{name}: {what} {'would be ' * guest.options.is_dry_run}{change.result}")
+        report(f"{name}: {what} {'would be ' if guest.options.is_dry_run else ''}{change.result}")
     if change.boot_once:
         command = advise(f"kvmha guest {'restart' if guest.node else 'start'} {name}")
         report(with_remedy(f"{name}: {BOOT_ONCE.format(change.drive)}", command))

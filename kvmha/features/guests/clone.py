@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition
 from kvmha.actions.guest_config import change, guest_fields, guest_networks, guest_processor, machine_fields
@@ -25,7 +26,6 @@ from kvmha.tools.guest_images import guestfs, system_identity, xorriso
 from kvmha.tools.guest_images.system_identity import HOST_KEYS, HOST_NAME, MACHINE_ID, System
 from kvmha.tools.qemu import qemu_nbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
@@ -93,7 +93,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         guest.pools.storage(values.get("pool", ""))
         origin.enter_context(guest.pools.hold(order.origin, options.command))
         guest.hold_disks()
-        wishes = (*seed.values(), *["--keep-identity"] * order.keeps_identity)
+        wishes = (*seed.values(), *(["--keep-identity"] if order.keeps_identity else []))
         guest.set_source(order.origin, query_stamp(store, order.origin), wishes)
         added = guest.find_added(has_seed_as_options=bool(seed))
         return Clone(addition=added) if added else _Cloning(guest, order, values, fields, seed).run(origin.close)
@@ -110,8 +110,12 @@ class _Cloning:
         fields: Sequence[str],
         seed: Mapping[str, str],
     ) -> None:
-        self._guest, self._order, self._seed = guest, order, seed
-        self._host, self._options, self._name = guest.host, guest.options, guest.name
+        self._guest = guest
+        self._order = order
+        self._seed = seed
+        self._host = guest.host
+        self._options = guest.options
+        self._name = guest.name
         self._origin = Origin(guest.store, order.origin)
         self._networks = guest_networks.parse_networks(self._name, values.get("network", ""))
         machine = with_networks(new_machine.as_clone(self._origin.xml, self._name), self._networks)
@@ -126,8 +130,9 @@ class _Cloning:
             for disk in self._sources.values()
         )
         guest.plan(self._order_disks(pool))
-        for source in filter(None, self._sources.values()) if self._is_captured else ():
-            guest.pools.storage(source.pool).refuse_out_of_step(source, is_captured=True)
+        if self._is_captured:
+            for source in filter(None, self._sources.values()):
+                guest.pools.storage(source.pool).refuse_out_of_step(source, is_captured=True)
         self._planned = guest.check(self._machine)
         if seed:
             first_boot.refuse_no_memory(self._host, self._name, self._planned.definition.memory_mib)
@@ -149,10 +154,14 @@ class _Cloning:
             ]
         sizes = clone_copy.measure_disks(self._origin)
         return [
-            DiskOrder(target=target, size=sizes[target][0], needed=sizes[target][1],
-                      pool=pool or (source.pool if source is not None else ""))
+            DiskOrder(
+                target=target,
+                size=sizes[target][0],
+                needed=sizes[target][1],
+                pool=pool or (source.pool if source is not None else ""),
+            )
             for target, source in self._sources.items()
-        ]  # fmt: skip
+        ]
 
     def run(self, release_origin: Callable[[], None]) -> Clone:
         """Make the clone, or in a dry run report how."""
@@ -257,7 +266,8 @@ class _Cloning:
 
     def _boot_once(self, xml: str, seed: Mapping[str, str], system: System) -> None:
         """Boot the clone with a seed. Its links are down: until cloud-init is done it has the origin's addresses."""
-        host, identity = self._host, parse_identity(xml.encode())
+        host = self._host
+        identity = parse_identity(xml.encode())
         first_boot.refuse_no_memory(host, self._name, definition.parse(xml, self._name).memory_mib)
         firmware = self._origin.open_firmware(self._name, xml) if self._variables else None
         if firmware is not None:

@@ -10,6 +10,7 @@ import contextlib
 import functools
 import os
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission.libvirt_access import LIBVIRT_URI
 from kvmha.actions.command_frame.progress import Progress
@@ -28,7 +29,6 @@ from kvmha.tools.libvirt.backup import BEGIN_LIMIT, BackupOrder, GuestBackup, sc
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_nbd, qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -65,7 +65,8 @@ def measure_disks(origin: Origin) -> dict[str, tuple[int, int]]:
 
 
 def _measure(origin: Origin, target: str) -> tuple[int, int]:
-    host, disk = origin.host, origin.disks[target]
+    host = origin.host
+    disk = origin.disks[target]
     if size := held_disks.query_closed_size(host, disk):
         # A device does not tell where it has zeros.
         return size, size
@@ -87,9 +88,12 @@ def copy_disks(origin: Origin, images: Mapping[str, DiskImage]) -> None:
         for target, image in images.items():
             with _serve(origin, target) as (uri, size):
                 origin.host.call_watched(
-                    functools.partial(_copy, origin, target, uri, size, image), check,
-                    interval=held_disks.WATCH_INTERVAL_S, what="qemu-img", timeout=copier.TIMEOUT_S,
-                )  # fmt: skip
+                    functools.partial(_copy, origin, target, uri, size, image),
+                    check,
+                    interval=held_disks.WATCH_INTERVAL_S,
+                    what="qemu-img",
+                    timeout=copier.TIMEOUT_S,
+                )
             check()
 
 
@@ -109,7 +113,9 @@ class _BackupJob:
     """The job of a guest that runs on this node. Methods raise CommandError."""
 
     def __init__(self, origin: Origin) -> None:
-        self._origin, self._host, self._guest = origin, origin.host, origin.identity
+        self._origin = origin
+        self._host = origin.host
+        self._guest = origin.identity
         self._libvirt = GuestBackup(self._host, LIBVIRT_URI, lambda: BEGIN_LIMIT)
         self._folder = os.path.dirname(qemu_process.monitor_path(self._host, self._guest))
         if not self._folder:
@@ -147,9 +153,12 @@ class _BackupJob:
             for target, image in images.items():
                 uri = nbd_export.export_uri(target, self._socket)
                 self._host.call_watched(
-                    functools.partial(_copy, self._origin, target, uri, sizes[target], image), self._check_room,
-                    interval=WATCH_INTERVAL_S, what="qemu-img", timeout=copier.TIMEOUT_S,
-                )  # fmt: skip
+                    functools.partial(_copy, self._origin, target, uri, sizes[target], image),
+                    self._check_room,
+                    interval=WATCH_INTERVAL_S,
+                    what="qemu-img",
+                    timeout=copier.TIMEOUT_S,
+                )
             if not self._libvirt.has_lasted(self._guest, self._socket, self._disks):
                 raise self._origin.error("has moved or stopped while its disks were copied")
         finally:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, limits, safety
 from kvmha.actions.command_frame.guest_watch import RunWatch
@@ -24,7 +25,6 @@ from kvmha.tools.libvirt import safeguards
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -44,7 +44,9 @@ class Origin:
     """A guest that can be cloned. Raises UserError for any other."""
 
     def __init__(self, store: GuestStore, name: str) -> None:
-        self.host, self.name, self.report = store.host, name, store.options.report
+        self.host = store.host
+        self.name = name
+        self.report = store.options.report
         self.xml = change.read_kept_text(store.live, name)
         self.identity = parse_identity(self.xml.encode())
         self.params = store.live.records.effective(change.find_guest(store.live.records, name)).params
@@ -113,9 +115,12 @@ class Origin:
     def open_firmware(self, name: str, xml: str) -> GuestFirmware:
         """Return the firmware state of this guest or of its clone, whose nodes are reached in the same way."""
         return GuestFirmware(
-            self.host, name, parse_identity(xml.encode()).uuid, paths.find_local_paths(self.host, xml),
+            self.host,
+            name,
+            parse_identity(xml.encode()).uuid,
+            paths.find_local_paths(self.host, xml),
             peer_uri=functools.partial(libvirt_uri, self.params),
-        )  # fmt: skip
+        )
 
     def run_while_still(self, work: Callable[[], None]) -> None:
         """Do some short work while the guest writes nothing, again if it may have. Raises CommandError."""
@@ -131,13 +136,16 @@ class Origin:
     @contextlib.contextmanager
     def stopped(self) -> Iterator[Callable[[], bool]]:
         """Give a function that tells whether the guest has been stopped ever since. Nothing keeps it from starting."""
-        watch, was_stopped = RunWatch(cib.query_document(self.host).root, self.name), not self._query_node()
+        watch = RunWatch(cib.query_document(self.host).root, self.name)
+        was_stopped = not self._query_node()
         yield lambda: was_stopped and not watch.has_run(cib.query_document(self.host).root) and not self._query_node()
 
     @contextlib.contextmanager
     def _paused(self, limit_s: int) -> Iterator[Callable[[], bool]]:
         """Pause the guest, and give a function that tells whether it has been paused ever since."""
-        node, guest, unit = self.node, self.identity, safeguards.resume_unit(self.identity.uuid)
+        node = self.node
+        guest = self.identity
+        unit = safeguards.resume_unit(self.identity.uuid)
         number = self._connect(node).number(guest)
 
         def has_stayed() -> bool:
@@ -176,7 +184,9 @@ class Origin:
 
 def query_stamp(store: GuestStore, name: str) -> str:
     """Return a word that is another one once a guest has changed, or may have run; nothing while it runs."""
-    host, seen, xml = store.host, store.status.resource(name), change.read_kept_text(store.live, name)
+    host = store.host
+    seen = store.status.resource(name)
+    xml = change.read_kept_text(store.live, name)
     if seen is None or seen.nodes or seen.pending:
         return ""
     disks = [disk for disk in find_disks(host, xml) if disk.is_written and not disk.is_drive]

@@ -6,6 +6,7 @@ import contextlib
 import os
 import socket
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.admission.author import find_author
@@ -25,7 +26,6 @@ from kvmha.tools.domain import parse_tree
 from kvmha.tools.libvirt.consoles import Screens, console_argv
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -34,8 +34,10 @@ if TYPE_CHECKING:
 
 FOLDER = "/run/kvmha/vnc"
 
-SERIAL, SCREEN, CHECK = "serial", "screen", "check"
-"""What the guest's node is to do: attach the terminal, pass on the bytes of VNC, or only see that it could."""
+# What the guest's node is to do: attach the terminal, pass on the bytes of VNC, or only see that it could.
+SERIAL = "serial"
+SCREEN = "screen"
+CHECK = "check"
 
 CHUNK_BYTES = 1 << 16
 
@@ -61,7 +63,9 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
         variables = [f"SUDO_USER={find_author(host).name}"]
         if os.environ.get(console_holder.REPORT_TAKEN):
             variables.append(f"{console_holder.REPORT_TAKEN}=1")
-        code = access.run_in_terminal(node, "env", *variables, *_at_node(name, kind), *["--take-over"] * takes_over)
+        code = access.run_in_terminal(
+            node, "env", *variables, *_at_node(name, kind), *(["--take-over"] if takes_over else [])
+        )
     else:
         code = host.run_interactive(*access.argv(node, *_at_node(name, kind)), stdio=stdio)
     if code == UNREACHED:

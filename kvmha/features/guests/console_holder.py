@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission.author import find_author
 from kvmha.errors import UserError
@@ -13,13 +14,13 @@ from kvmha.record import Record, plain
 from kvmha.remedy import advise
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
 
-FOLDER, FORMAT = "/run/kvmha/consoles", 1
+FOLDER = "/run/kvmha/consoles"
+FORMAT = 1
 
 REPORT_TAKEN = "KVMHA_REPORT_TAKEN"
 """With this variable set, a TakenError has an exit code of its own: in a terminal, that is all a program can read."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition, safety
 from kvmha.actions.command_frame import unfinished
@@ -35,7 +36,6 @@ from kvmha.tools.network import bridges
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
@@ -55,9 +55,16 @@ PACKAGES = {
 
 
 def create_guest(
-    host: Host, name: str, fields: Sequence[str], options: ChangeOptions, *, is_overwritten: bool, timeout_s: float,
-    is_stopped: bool = False, waits: bool = True,
-) -> tuple[Addition, bool]:  # fmt: skip
+    host: Host,
+    name: str,
+    fields: Sequence[str],
+    options: ChangeOptions,
+    *,
+    is_overwritten: bool,
+    timeout_s: float,
+    is_stopped: bool = False,
+    waits: bool = True,
+) -> tuple[Addition, bool]:
     """Make a guest; return it, and whether its installer is still in its drive. Raises UserError, CommandError.
 
     ``timeout_s`` is for its first boot, or its installation.
@@ -88,11 +95,24 @@ class _Creation:
     """One run of the command, as long as the guest is claimed. Without ``listeners`` no installer is waited for."""
 
     def __init__(
-        self, operation: Operation, store: GuestStore, new: NewGuest, arguments: Sequence[str], seed: Seed,
-        listeners: installation.Listeners | None, timeout_s: float, is_stopped: bool,
-    ) -> None:  # fmt: skip
-        self._operation, self._store, self._host, self._report = operation, store, store.host, store.options.report
-        self._arguments, self._seed, self._listeners, self._timeout_s = arguments, seed, listeners, timeout_s
+        self,
+        operation: Operation,
+        store: GuestStore,
+        new: NewGuest,
+        arguments: Sequence[str],
+        seed: Seed,
+        listeners: installation.Listeners | None,
+        timeout_s: float,
+        is_stopped: bool,
+    ) -> None:
+        self._operation = operation
+        self._store = store
+        self._host = store.host
+        self._report = store.options.report
+        self._arguments = arguments
+        self._seed = seed
+        self._listeners = listeners
+        self._timeout_s = timeout_s
         self._is_stopped = is_stopped
         self._unshared: list[str] = []
         self.new = install_media.resolve_names(store, new)
@@ -109,7 +129,10 @@ class _Creation:
 
     def create_on_disk(self, *, is_overwritten: bool) -> Addition:
         """Make the guest on a file or a device that its fields name."""
-        host, operation, store, new = self._host, self._operation, self._store, self.new
+        host = self._host
+        operation = self._operation
+        store = self._store
+        new = self.new
         refuse_known_guest(host, store.live, new.name)
         _refuse_unusable_node(host, new)
         described = store.described or live_description.describe(host, store.live.records)
@@ -142,7 +165,8 @@ class _Creation:
             unfinished.remove_note(host, new.name)
         held_disks.release([disk.resource])
         store.read()
-        planned, is_admitted = self._plan_addition(machine), store.describe_load() == load
+        planned = self._plan_addition(machine)
+        is_admitted = store.describe_load() == load
         planned = planned.replace(also=self._require_media())
         addition = add_planned(operation, store, planned, is_stopped=self._is_added_stopped, is_admitted=is_admitted)
         safety.confirm_majority(host)
@@ -151,11 +175,13 @@ class _Creation:
 
     def create_in_pool(self) -> Addition:
         """Make the guest on a new disk of a pool, or continue with that."""
-        host, store, new = self._host, self._store, self.new
+        host = self._host
+        store = self._store
+        new = self.new
         guest = PoolGuest(self._operation, store, new.name, "create", self._arguments, new.fields)
         guest.pools.storage(new.pool)
         guest.hold_disks()
-        password = ", its password" * ("password-file" in new.login)
+        password = ", its password" if "password-file" in new.login else ""
         guest.set_source(f"its image{password} or a file for cloud-init", self._query_stamp())
         if added := guest.find_added():
             self.is_installing = boot_order.has_installer(change.read_kept_text(store.live, new.name))
@@ -180,29 +206,35 @@ class _Creation:
             return Addition(guest=new.name, result="added")
         guest.reserve()
         guest.make()
-        machine, (disk,) = guest.define(machine), guest.disks
+        machine = guest.define(machine)
+        (disk,) = guest.disks
         if not guest.is_filled:
             if new.image:
                 self._report(f"{new.name}: writing {disk.source}")
                 progress = Progress(host, self._report, f"{new.name}: writing")
                 copy_disk(
-                    host, DiskImage(path=new.image, image_format=image_format),
-                    guest.pools.storage(disk.pool).image(disk), image_size, on_progress=progress.update,
-                )  # fmt: skip
+                    host,
+                    DiskImage(path=new.image, image_format=image_format),
+                    guest.pools.storage(disk.pool).image(disk),
+                    image_size,
+                    on_progress=progress.update,
+                )
             machine = self._prepare_system(planned, machine)
             if new.iso and not self.is_installing:
                 guest.mark_filled()
         return guest.add(machine, is_stopped=self._is_added_stopped, also=self._require_media())
 
     def _plan_addition(self, machine: str) -> GuestChange:
-        store, new = self._store, self.new
+        store = self._store
+        new = self.new
         return change.plan_addition(
             store.host, store.live, store.described, machine, new.fields, source=new.name, author=store.options.author
         )
 
     def _query_stamp(self) -> str:
         """Return a word that is another one once the image or the seed has changed; nothing if that is not known."""
-        host, path = self._host, self.new.image or self.new.iso
+        host = self._host
+        path = self.new.image or self.new.iso
         try:
             # Each node's copy of an image has another time, and its path has its digest.
             file: list[object] = [path] if catalog.name_image(path) else [host.size(path), host.changed_at(path)]
@@ -215,7 +247,8 @@ class _Creation:
 
     def _plan_boot(self, planned: GuestChange) -> None:
         """Decide where the guest boots first: with an installer in the cluster, if all its nodes can have that."""
-        store, new = self._store, self.new
+        store = self._store
+        new = self.new
         if new.iso:
             nodes = safety.list_online(store.status, planned.guest.nodes)
             uris = installation.list_uris(self._host, _render_params(planned), nodes)
@@ -232,9 +265,10 @@ class _Creation:
 
     def _report_boot(self) -> None:
         name = self.new.name
-        for field in self._unshared if self.is_installing else ():
-            image = install_media.name_copy(name, field)
-            self._report(f"{name}: {getattr(self.new, field)} would be copied to all nodes, as the image {image}")
+        if self.is_installing:
+            for field in self._unshared:
+                image = install_media.name_copy(name, field)
+                self._report(f"{name}: {getattr(self.new, field)} would be copied to all nodes, as the image {image}")
         if self.is_installing:
             self._report(f"{name}: would be installed in the cluster, through its console")
         elif self._boots_outside:
@@ -254,7 +288,8 @@ class _Creation:
 
     def _listen(self, params: Mapping[str, str], nodes: Sequence[str]) -> None:
         if self._listeners is not None:
-            status, name = self._store.status, self.new.name
+            status = self._store.status
+            name = self.new.name
             uris = installation.list_uris(self._host, params, nodes or [node.name for node in status.nodes])
             for node in self._listeners.start(uris, safety.list_online(status, nodes)):
                 remedy = advise(
@@ -321,15 +356,27 @@ def _choose_os(store: GuestStore, new: NewGuest) -> str:
 
 
 def _make_machine(
-    host: Host, new: NewGuest, path: str, image_format: str, *, is_file: bool, chipset: str = "",
+    host: Host,
+    new: NewGuest,
+    path: str,
+    image_format: str,
+    *,
+    is_file: bool,
+    chipset: str = "",
     has_virtio: bool = False,
-) -> str:  # fmt: skip
+) -> str:
     """Return the definition with what stays the same at every start, and its empty drives. Raises UserError."""
     argv = virt_install.make_argv(
-        new.name, memory_mib=new.memory_mib, vcpus=new.vcpus, network=new.network,
-        osinfo=new.os or installer.LINUX, firmware=new.firmware,
-        has_secure_boot=new.has_secure_boot, has_tpm=new.has_tpm, has_virtio=has_virtio,
-    )  # fmt: skip
+        new.name,
+        memory_mib=new.memory_mib,
+        vcpus=new.vcpus,
+        network=new.network,
+        osinfo=new.os or installer.LINUX,
+        firmware=new.firmware,
+        has_secure_boot=new.has_secure_boot,
+        has_tpm=new.has_tpm,
+        has_virtio=has_virtio,
+    )
     # Secure Boot has named its own.
     argv += ("--machine", chipset) if chipset and "--machine" not in argv else ()
     try:
@@ -345,7 +392,8 @@ def _make_machine(
 
 def _boot_once(store: GuestStore, new: NewGuest, machine: str, seed: Seed, timeout_s: float) -> None:
     """Boot the guest with the seed or the installer until it powers itself off. Raises CommandError."""
-    host, identity = store.host, parse_identity(machine.encode())
+    host = store.host
+    identity = parse_identity(machine.encode())
     medium = new.iso or first_boot.make_seed(host, identity, seed.list_files(machine))
     console = f"kvmha guest console {new.name} --vnc, on this node"
     store.options.report(f"{new.name}: first boot" + (f"; install it now: {console}" if new.iso else ""))
@@ -359,7 +407,9 @@ def _boot_once(store: GuestStore, new: NewGuest, machine: str, seed: Seed, timeo
 
 def _copy_firmware(store: GuestStore, planned: GuestChange, machine: str) -> None:
     """Give the other nodes the UEFI variables and the TPM of the first boot: this one may be lost before the next."""
-    host, name, files = store.host, planned.name, find_local_paths(store.host, machine)
+    host = store.host
+    name = planned.name
+    files = find_local_paths(store.host, machine)
     if not files:
         return
     peer_uri = functools.partial(libvirt_uri, _render_params(planned))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config import change
@@ -16,7 +17,6 @@ from kvmha.record import Record, plain
 from kvmha.tools.domain import DomainXmlError, boot_order, drives, interfaces, parse_tree
 from kvmha.tools.libvirt import device_changes
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -77,27 +77,33 @@ def query_details(host: Host, live: Document, guest: GuestOverview, xml: str) ->
     return GuestDetails(
         interfaces=tuple(
             ShownInterface(
-                **{**plain(own), "trunk": own.trunk}, is_defined=mac in defined,
-                is_plugged=mac in plugged if running else None, addresses=addresses.get(mac, ()),
+                **{**plain(own), "trunk": own.trunk},
+                is_defined=mac in defined,
+                is_plugged=mac in plugged if running else None,
+                addresses=addresses.get(mac, ()),
             )
             for mac, own in {**defined, **plugged, **defined}.items()
         ),
         drives=tuple(
             ShownDrive(
-                target=target, bus=own.bus, source=own.source if target in stored else "",
+                target=target,
+                bus=own.bus,
+                source=own.source if target in stored else "",
                 running_source=loaded[target].source if target in loaded else None,
                 is_open=loaded.get(target, own).is_open,
             )
             for target, own in {**stored, **loaded, **stored}.items()
         ),
-        firmware=boot_order.read_firmware(xml), boot_order=boot_order.read_order(xml),
+        firmware=boot_order.read_firmware(xml),
+        boot_order=boot_order.read_order(xml),
         boot_once=boot_order.read_boot_once(xml),
-    )  # fmt: skip
+    )
 
 
 def _query_running(host: Host, live: Document, guest: GuestOverview) -> tuple[str, Mapping[str, tuple[str, ...]]]:
     """Return what a guest runs with, and its addresses; nothing of what its libvirt does not tell."""
-    running, addresses = "", {}
+    running = ""
+    addresses = {}
     uri = libvirt_access.node_uri(host, effective_params(live.records, guest.name), guest.node)
     libvirt = device_changes.DeviceChanges(host, uri, lambda: libvirt_access.LIBVIRT_TIMEOUT_S)
     with contextlib.suppress(CommandError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access, safety
@@ -24,7 +25,6 @@ from kvmha.tools.kubevirt.parts import to_label
 from kvmha.tools.libvirt.start_objects import SECRETS_FOLDER
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -10,6 +10,7 @@ import email.mime.multipart
 import email.mime.text
 import hashlib
 import re
+from typing import TYPE_CHECKING
 
 import yaml
 
@@ -24,7 +25,6 @@ from kvmha.tools.libvirt import Libvirt, LibvirtUnreachable, domain_log
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_memory, qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -40,7 +40,8 @@ DESTROY_TIMEOUT_S = 60.0
 KINDS = ("#cloud-config", "#!", "## template: jinja", "#include", "#cloud-boothook", "#part-handler")
 """How files begin that cloud-init reads, after white space and in small letters; it ignores any other."""
 
-MAC, INTEGER = re.compile(r"\d\d(:\d\d){5}"), "tag:yaml.org,2002:int"
+MAC = re.compile(r"\d\d(:\d\d){5}")
+INTEGER = "tag:yaml.org,2002:int"
 
 LAST_STEP = """\
 #cloud-config
@@ -109,8 +110,8 @@ def read_network_config(host: Host, path: str) -> str:
         raise UserError(f"{path}: no network configuration (expected version: 2 and ethernets:, as netplan has them)")
     # YAML would make a number of a MAC address that has only digits, and cloud-init wants a number for the version.
     edits = [(node, f'"{node.value}"') for node in _scalars(config) if not node.style and MAC.fullmatch(node.value)]
-    edits = [(node, new) for node, new in edits if node.tag == INTEGER] + [(version, version.value)] * bool(
-        version.style
+    edits = [(node, new) for node, new in edits if node.tag == INTEGER] + (
+        [(version, version.value)] if version.style else []
     )
     # netplan's own files have all below the key network, which cloud-init before 22.3 does not know.
     start, end = (0, len(text)) if config is root else (config.start_mark.index, config.end_mark.index)
@@ -128,7 +129,8 @@ def _find_field(group: yaml.Node | None, name: str) -> yaml.Node | None:
 
 def _scalars(root: yaml.Node | None) -> Iterator[yaml.ScalarNode]:
     """Yield each single value of a document once, however often aliases repeat it."""
-    waiting, seen = [root], set()
+    waiting = [root]
+    seen = set()
     while waiting:
         node = waiting.pop()
         if isinstance(node, tuple):

@@ -9,6 +9,7 @@ import base64
 import contextlib
 import ipaddress
 import re
+from typing import TYPE_CHECKING
 
 import yaml
 
@@ -18,7 +19,6 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.record import Record
 from kvmha.tools import openssl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from typing import Any
@@ -66,10 +66,13 @@ def read(host: Host, name: str, values: Mapping[str, str]) -> FirstLogin:
     if len({gateway.version for gateway in gateways}) < len(gateways):
         raise not_valid(name, "gateway", values["gateway"])
     return FirstLogin(
-        user=values.get("user", ""), keys=_read_keys(host, name, values["ssh-key"]) if "ssh-key" in values else (),
-        has_password="password-file" in values, addresses=tuple(map(str, addresses)),
-        gateways=tuple(map(str, gateways)), name_servers=tuple(map(str, servers)),
-    )  # fmt: skip
+        user=values.get("user", ""),
+        keys=_read_keys(host, name, values["ssh-key"]) if "ssh-key" in values else (),
+        has_password="password-file" in values,
+        addresses=tuple(map(str, addresses)),
+        gateways=tuple(map(str, gateways)),
+        name_servers=tuple(map(str, servers)),
+    )
 
 
 def read_password(host: Host, name: str, path: str) -> str:
@@ -114,7 +117,8 @@ def _is_key(line: str) -> bool:
     """Tell whether a line has a key that is not cut off: strings with their lengths, its type first (RFC 4253, 6.6)."""
     match = KEY.search(line)
     try:
-        rest, parts = base64.b64decode(match[2]) if match else b"", []
+        rest = base64.b64decode(match[2]) if match else b""
+        parts = []
     except ValueError:
         return False
     while len(rest) >= 4 + (size := int.from_bytes(rest[:4], "big")):
@@ -159,7 +163,8 @@ def find_name_servers(host: Host) -> tuple[str, ...]:
 
 def format_network_config(login: FirstLogin, mac: str) -> str:
     """Return the addresses of the interface with a MAC address, in version 1, which every system takes."""
-    subnets, gateways = [], {":" in gateway: gateway for gateway in login.gateways}
+    subnets = []
+    gateways = {":" in gateway: gateway for gateway in login.gateways}
     for address in login.addresses:
         subnet: dict[str, object] = {"type": "static6" if ":" in address else "static", "address": address}
         if gateway := gateways.pop(":" in address, ""):

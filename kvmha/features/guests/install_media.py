@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config.guest_store import query_cluster
@@ -18,7 +19,6 @@ from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.linux import mountinfo
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
@@ -33,7 +33,8 @@ ROLES = {"iso": "installer", "drivers": "drivers"}
 
 def resolve_names(store: GuestStore, new: NewGuest) -> NewGuest:
     """Return a guest with paths in place of the names of images. Raises UserError."""
-    here, paths = safety.own_node(store.host, store.status), {}
+    here = safety.own_node(store.host, store.status)
+    paths = {}
     for field in ("image", *ROLES):
         value: str = getattr(new, field)
         if value and catalog.is_meant(store.host, store.live.records, value):
@@ -57,7 +58,8 @@ def list_unshared(host: Host, new: NewGuest, uris: Mapping[str, str]) -> list[st
 
 
 def _is_shared(host: Host, path: str, uris: Iterable[str]) -> bool:
-    mount, (folder, file) = mountinfo.resolve_path(host, path, mountinfo.read(host))[1], os.path.split(path)
+    mount = mountinfo.resolve_path(host, path, mountinfo.read(host))[1]
+    (folder, file) = os.path.split(path)
     if mount is None or not mount.may_hang:
         return False
     try:
@@ -69,7 +71,8 @@ def _is_shared(host: Host, path: str, uris: Iterable[str]) -> bool:
 
 def find_obstacle(store: GuestStore, new: NewGuest, fields: Collection[str]) -> str:
     """Return why the files of these fields cannot become images of the cluster; nothing if they can."""
-    host, size = store.host, sum(store.host.size(getattr(new, field)) for field in fields)
+    host = store.host
+    size = sum(store.host.size(getattr(new, field)) for field in fields)
     for image in catalog.read(store.live.records).values():
         if image.made_for != new.name and image.name in (name_copy(new.name, field) for field in fields):
             return f"the cluster has another image {image.name}"
@@ -82,7 +85,8 @@ def find_obstacle(store: GuestStore, new: NewGuest, fields: Collection[str]) -> 
 
 def copy_files(store: GuestStore, new: NewGuest, fields: Iterable[str]) -> NewGuest:
     """Return a guest whose files of these fields have become images. Raises UserError, CommandError."""
-    host, options = store.host, store.options
+    host = store.host
+    options = store.options
     for field in fields:
         order = ImageOrder(source=getattr(new, field), name=name_copy(new.name, field), made_for=new.name)
         if _is_copy(store.live.records, order.name, new.name):

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame import claims
@@ -27,7 +28,6 @@ from kvmha.tools.libvirt import guest_events
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -38,7 +38,9 @@ if TYPE_CHECKING:
 
 FOLDER = "/run/kvmha/installations"
 
-POLL_S, CLUSTER_POLL_S, READY_S = 0.25, 5.0, 10.0
+POLL_S = 0.25
+CLUSTER_POLL_S = 5.0
+READY_S = 10.0
 
 EJECTED = "ejected"
 
@@ -49,7 +51,8 @@ class Listeners:
     """A process for each node that writes the events of its libvirt to a file."""
 
     def __init__(self, host: Host, domain: str) -> None:
-        self._host, self._domain = host, domain
+        self._host = host
+        self._domain = domain
         self._uris: Mapping[str, str] = {}
         self._pids: dict[str, int] = {}
         self._counts: dict[str, int] = {}
@@ -80,7 +83,8 @@ class Listeners:
         """Return how and on which node the guest's system has ended since the last call; nothing if it has not."""
         for node in self._pids:
             endings = guest_events.parse_endings(self._read(node), self._domain)
-            count, self._counts[node] = self._counts.get(node, 0), len(endings)
+            count = self._counts.get(node, 0)
+            self._counts[node] = len(endings)
             if endings[count:]:
                 return endings[-1], node
         return "", ""
@@ -107,9 +111,15 @@ def list_uris(host: Host, params: Mapping[str, str], nodes: Iterable[str]) -> di
 
 
 def finish(
-    host: Host, new: NewGuest, added: Addition, listeners: Listeners, options: ChangeOptions, *, timeout_s: float,
+    host: Host,
+    new: NewGuest,
+    added: Addition,
+    listeners: Listeners,
+    options: ChangeOptions,
+    *,
+    timeout_s: float,
     is_stopped: bool,
-) -> Addition:  # fmt: skip
+) -> Addition:
     """Wait for the end of an installation, eject the installer, and have the guest run, or stay stopped.
 
     Raises UnfinishedError.
@@ -147,7 +157,8 @@ def _wait_for_end(
     host: Host, new: NewGuest, listeners: Listeners, timeout_s: float, *, is_stopped: bool
 ) -> tuple[str, str]:
     """Return how and where the installation has ended; a guest that is to stop has its order. Raises UserError."""
-    name, asked_at = new.name, host.now()
+    name = new.name
+    asked_at = host.now()
     for _ in host.poll(timeout_s, POLL_S):
         ending, node = listeners.take_ending()
         if ending and not _is_being_stopped(host, name):
@@ -176,7 +187,8 @@ def _order_stop(name: str, root: cib.Element) -> None:
 
 def _is_being_stopped(host: Host, name: str) -> bool:
     """Tell whether the guest has ended because the cluster has pressed its power button. Raises CommandError."""
-    seen, live = safety.query_status(host).resource(name), cib.query_document(host).records
+    seen = safety.query_status(host).resource(name)
+    live = cib.query_document(host).records
     if seen is None or seen.pending == power.STOPPING or target_role.is_stopped(live, change.find_guest(live, name)):
         return True
     return any(name in each.guests and each.verb in STOPPING_VERBS for each in claims.query(NodeAccess(host)))

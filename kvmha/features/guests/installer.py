@@ -5,17 +5,18 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.images import formats
 from kvmha.host import CommandError
 from kvmha.tools.guest_images import virt_install
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
-LINUX, WINDOWS = "linux2022", "win10"
-"""virt-install gives the first virtio, and the second SATA and e1000e, for which its installer has drivers."""
+# virt-install gives the first virtio, and the second SATA and e1000e, for which its installer has drivers.
+LINUX = "linux2022"
+WINDOWS = "win10"
 
 DESCRIPTOR = slice(formats.DESCRIPTORS, formats.HEAD_BYTES)
 """The primary volume descriptor, with the names of the volume and of its publisher (ECMA-119)."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition, libvirt_access, safety
 from kvmha.actions.command_frame.frame import operate
@@ -19,7 +20,6 @@ from kvmha.tools.libvirt.device_changes import DeviceChanges
 from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, NO_SLOT
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
     from xml.etree.ElementTree import Element
@@ -36,12 +36,16 @@ class LiveGuest:
     """The guest as the cluster and its libvirt showed it last. Raises UserError if it cannot be changed now."""
 
     def __init__(self, host: Host, name: str, options: ChangeOptions, operation: Operation) -> None:
-        self.host, self.name, self.options, self.operation = host, name, options, operation
+        self.host = host
+        self.name = name
+        self.options = options
+        self.operation = operation
         self.read()
 
     def read(self) -> None:
         """Ask the cluster and libvirt again."""
-        host, name = self.host, self.name
+        host = self.host
+        name = self.name
         self.live = self.operation.check_unfinished(query_cluster(host))
         self.store = GuestStore(host, self.live, self.options)
         self.cluster = self.store.described or live_description.describe(host, self.live.records)
@@ -60,7 +64,8 @@ class LiveGuest:
 
     def _find_node(self) -> str:
         """Return where the guest runs. Raises UserError unless the cluster knows that, and leaves it so."""
-        seen, root = self.store.status.resource(self.name), self.live.root
+        seen = self.store.status.resource(self.name)
+        root = self.live.root
         if seen is None or not seen.is_managed:
             problem = "the cluster does not manage it, and may not know where it runs (end the maintenance first)"
         elif seen.pending not in ("", "Monitoring"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config import failures
@@ -18,7 +19,6 @@ from kvmha.remedy import advise
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.libvirt.statistics import StatisticsReader
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -26,8 +26,10 @@ if TYPE_CHECKING:
     from kvmha.policy.guest_load import GuestLoad
     from kvmha.tools.libvirt.statistics import DomainStatistics
 
-INTERVAL_S, SHORT_S, ANSWER_S = 3.0, 1.0, 5.0
-"""Seconds of a measurement, of that for a list, and for a node's answer on all its guests."""
+# Seconds of a measurement, of that for a list, and for a node's answer on all its guests.
+INTERVAL_S = 3.0
+SHORT_S = 1.0
+ANSWER_S = 5.0
 
 ROUNDS = 5
 """After so many measurements of all guests the cluster is asked again for its guests and nodes."""
@@ -60,7 +62,8 @@ def _watch_on_node(host: Host, name: str) -> Iterator[tuple[str, GuestLoad]]:
         raise UserError(f"{name}: does not run", advise(f"kvmha guest start {name}", "starts it"))
     uri = libvirt_access.node_uri(host, effective_params(live.records, name), node)
     reader = StatisticsReader(host, uri, lambda: libvirt_access.LIBVIRT_TIMEOUT_S)
-    guest, before = find_identity(host, live.records, name), None
+    guest = find_identity(host, live.records, name)
+    before = None
     for _ in host.poll(math.inf, INTERVAL_S):
         statistics = reader.query_guest(guest)
         if statistics is None:
@@ -80,7 +83,8 @@ def watch_all(host: Host, interval_s: float = INTERVAL_S) -> Iterator[list[tuple
     before: dict[tuple[str, str], GuestCounters] = {}
     for number, _ in enumerate(host.poll(math.inf, interval_s)):
         if number % ROUNDS == 0:
-            live, online = query_cluster(host).records, safety.list_online(safety.query_status(host))
+            live = query_cluster(host).records
+            online = safety.list_online(safety.query_status(host))
             guests = {
                 each.id: find_identity(host, live, each.id) for each in live.primitives() if each.agent in GUEST_AGENTS
             }
@@ -119,11 +123,16 @@ def _query_nodes(host: Host, readers: dict[str, StatisticsReader]) -> dict[str, 
 
 def _read_counters(domain: DomainStatistics, now: float) -> GuestCounters:
     return GuestCounters(
-        clock_s=now, cpu_s=domain.cpu_s, vcpus=domain.cpu_count, memory=domain.memory.get("current_balloon"),
-        resident=domain.memory.get("rss"), read=_add_up(domain.disks, "read_bytes"),
-        written=_add_up(domain.disks, "write_bytes"), received=_add_up(domain.interfaces, "receive_bytes"),
+        clock_s=now,
+        cpu_s=domain.cpu_s,
+        vcpus=domain.cpu_count,
+        memory=domain.memory.get("current_balloon"),
+        resident=domain.memory.get("rss"),
+        read=_add_up(domain.disks, "read_bytes"),
+        written=_add_up(domain.disks, "write_bytes"),
+        received=_add_up(domain.interfaces, "receive_bytes"),
         sent=_add_up(domain.interfaces, "transmit_bytes"),
-    )  # fmt: skip
+    )
 
 
 def _add_up(devices: Mapping[str, Mapping[str, float]], counter: str) -> float | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import conflicts
 from kvmha.actions.images import catalog, formats
@@ -22,7 +23,6 @@ from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.drbd import commands
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -59,9 +59,14 @@ class NewDisk(Record):
 
 
 def find_disk(
-    host: Host, new: NewGuest, described: ClusterDescription, status: ClusterStatus,
-    cib: str, *, is_overwritten: bool,
-) -> NewDisk:  # fmt: skip
+    host: Host,
+    new: NewGuest,
+    described: ClusterDescription,
+    status: ClusterStatus,
+    cib: str,
+    *,
+    is_overwritten: bool,
+) -> NewDisk:
     """Return the disk that a new guest is given, held until the frame ends. Raises UserError if it cannot have it."""
     resources = [(each.minor, each.name) for each in described.drbd]
     path = new.disk
@@ -131,8 +136,14 @@ def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritte
     size = qemu_img.parse_size(host.run(*launcher, *argv, timeout=INFO_TIMEOUT_S, ok=None if is_file else (0,)).out)
     size = (new.size or max(size, needed)) if is_file else size
     refuse_larger_image(new, needed, size)
-    return NewDisk(path=path, image_format=_format(path) if is_file else "raw", size=size, is_file=is_file,
-                   is_there=True, launcher=launcher)  # fmt: skip
+    return NewDisk(
+        path=path,
+        image_format=_format(path) if is_file else "raw",
+        size=size,
+        is_file=is_file,
+        is_there=True,
+        launcher=launcher,
+    )
 
 
 def _refuse_other_primary(host: Host, name: str, resource: str, status: ClusterStatus) -> None:
@@ -170,8 +181,14 @@ def _new_file(host: Host, new: NewGuest, path: str, needed: int) -> NewDisk:
     if not size:
         raise UserError(f"{new.name}: size: missing, and {path} is a new file (expected size=, such as 80G)")
     refuse_larger_image(new, needed, size)
-    return NewDisk(path=path, image_format=_format(path), size=size, is_file=True, is_there=False,
-                   launcher=guest_user.launcher_for_new_file(host, folder, f"{new.name}: disk"))  # fmt: skip
+    return NewDisk(
+        path=path,
+        image_format=_format(path),
+        size=size,
+        is_file=True,
+        is_there=False,
+        launcher=guest_user.launcher_for_new_file(host, folder, f"{new.name}: disk"),
+    )
 
 
 def _format(path: str) -> str:
@@ -188,7 +205,8 @@ def refuse_larger_image(new: NewGuest, needed: int, size: int) -> None:
 def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
     """Return format and size of the image; nothing for an installer. Raises UserError if it cannot be used."""
     if new.image:
-        head, subject = _read_head(host, new, new.image), f"{new.name}: image: {new.image}"
+        head = _read_head(host, new, new.image)
+        subject = f"{new.name}: image: {new.image}"
         if formats.is_iso(head) and head[510:512] != formats.BOOT_SIGNATURE:
             raise UserError(f"{subject} is not a disk image (give an installer as iso=)")
         return formats.read_disk_image(host, new.image, head, subject)

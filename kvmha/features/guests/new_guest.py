@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config import guest_ports, guest_processor
 from kvmha.actions.guest_config.guest_fields import split_arguments
@@ -13,7 +14,6 @@ from kvmha.policy import units
 from kvmha.record import Record
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -67,23 +67,35 @@ def parse(name: str, assignments: Iterable[str]) -> NewGuest:
     _refuse_combination(name, values)
     guest_processor.refuse_bad_values(name, values)
     size = _parse_size(name, "size", values["size"]) if "size" in values else None
-    firmware, has_secure_boot = values.get("firmware", ""), _boolean(name, "secure-boot", values)
+    firmware = values.get("firmware", "")
+    has_secure_boot = _boolean(name, "secure-boot", values)
     if firmware not in ("", "bios", "uefi"):
         raise not_valid(name, "firmware", firmware)
     if firmware == "bios" and has_secure_boot:
         raise UserError(f"{name}: secure-boot: not with firmware=bios (expected firmware=uefi)")
     return NewGuest(
-        firmware="uefi" if has_secure_boot else firmware, has_secure_boot=has_secure_boot,
+        firmware="uefi" if has_secure_boot else firmware,
+        has_secure_boot=has_secure_boot,
         has_tpm=_boolean(name, "tpm", values),
         processor={field: values[field] for field in guest_processor.FIELDS if field in values},
-        name=name, memory_mib=parse_memory(name, values["memory"]), vcpus=parse_vcpus(name, values["vcpu"]),
-        pool_size=_parse_pool_size(name, values), pool=values.get("pool", ""),
-        disk=values["disk"], network=values["network"], image=values.get("image", ""), iso=values.get("iso", ""),
-        size=size, user_data=values.get("user-data", ""),
-        network_config=values.get("network-config", ""), os=values.get("os", ""), fields=fields,
-        drivers=values.get("drivers", ""), vlan=guest_ports.parse_vlan(name, values["vlan"]) if "vlan" in values else 0,
+        name=name,
+        memory_mib=parse_memory(name, values["memory"]),
+        vcpus=parse_vcpus(name, values["vcpu"]),
+        pool_size=_parse_pool_size(name, values),
+        pool=values.get("pool", ""),
+        disk=values["disk"],
+        network=values["network"],
+        image=values.get("image", ""),
+        iso=values.get("iso", ""),
+        size=size,
+        user_data=values.get("user-data", ""),
+        network_config=values.get("network-config", ""),
+        os=values.get("os", ""),
+        fields=fields,
+        drivers=values.get("drivers", ""),
+        vlan=guest_ports.parse_vlan(name, values["vlan"]) if "vlan" in values else 0,
         login={field: values[field] for field in first_login.FIELDS if field in values},
-    )  # fmt: skip
+    )
 
 
 def _split_networks(name: str, assignments: Iterable[str]) -> Iterator[str]:

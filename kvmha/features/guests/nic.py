@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 import secrets
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import change, guest_ports
@@ -22,7 +23,6 @@ from kvmha.tools.domain.new_machine import MAC_PREFIX
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.network import bridges
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
@@ -54,7 +54,8 @@ def add_interface(host: Host, name: str, bridge: str, words: Sequence[str], opti
     """Add an interface. Raises UserError, CommandError."""
     fields = _parse_fields(name, words, ("vlan", "model", "mac"))
     vlan = guest_ports.parse_vlan(name, fields.get("vlan", guest_ports.NO_VLAN))
-    mac, model = _parse_mac(name, fields["mac"]) if "mac" in fields else "", fields.get("model", "")
+    mac = _parse_mac(name, fields["mac"]) if "mac" in fields else ""
+    model = fields.get("model", "")
     if model not in ("", *MODELS):
         raise UserError(f'{name}: model: not valid: "{model}" (expected {", ".join(MODELS)})')
     with claim_devices(host, name, options, "add", bridge, *words) as guest:
@@ -76,7 +77,8 @@ def set_interface(
     host: Host, name: str, mac: str, bridge: str, words: Sequence[str], options: ChangeOptions
 ) -> InterfaceChange:
     """Plug an interface into a bridge; it keeps its VLAN unless the words name one. Raises UserError, CommandError."""
-    mac, fields = _parse_mac(name, mac), _parse_fields(name, words, ("vlan",))
+    mac = _parse_mac(name, mac)
+    fields = _parse_fields(name, words, ("vlan",))
     with claim_devices(host, name, options, "set", mac, bridge, *words) as guest:
         own = _require(guest, mac)
         if own.kind in ("hostdev", "vhostuser", "vdpa"):
@@ -91,7 +93,8 @@ def set_interface(
         wanted = own.replace(kind="bridge", bridge=bridge, vlan=vlan, trunk=trunk)
         if wanted != own:
             guest.store_devices(interfaces.connect(guest.xml, mac, port, keeps_trunk=bool(trunk)), objections)
-        running, obstacle = _find(guest.running_xml, mac), ""
+        running = _find(guest.running_xml, mac)
+        obstacle = ""
         is_behind = bool(guest.node) and (running is None or running.replace(model=own.model) != wanted)
         if is_behind:
             obstacle = _plug(guest, mac, port) if running is None else _reconnect(guest, running, port, bool(trunk))
@@ -225,7 +228,9 @@ def _reconnect(guest: LiveGuest, running: Interface, port: Port, keeps_trunk: bo
 
 def _unplug(guest: LiveGuest, mac: str, timeout_s: float) -> None:
     """Unplug an interface that the definition no longer has. Raises UnfinishedError if the guest keeps it."""
-    libvirt, identity, reason = guest.libvirt, guest.identity, f"has not released {mac} within {timeout_s:g} s"
+    libvirt = guest.libvirt
+    identity = guest.identity
+    reason = f"has not released {mac} within {timeout_s:g} s"
     element = interfaces.find_element(guest.running_xml, mac)
     assert element is not None, "the running guest has it"
     try:
@@ -261,7 +266,7 @@ def _report(guest: LiveGuest, own: Interface, result: str, obstacle: str) -> Int
     if obstacle:
         guest.report_waiting(f"{'would have' if guest.options.is_dry_run else 'has'} the {what}", obstacle)
     else:
-        tense = "would be " * (guest.options.is_dry_run and result != "unchanged")
+        tense = "would be " if guest.options.is_dry_run and result != "unchanged" else ""
         guest.options.report(f"{guest.name}: {what}: {tense}{result}")
     result = "waiting" if obstacle else result
     return InterfaceChange(guest=guest.name, mac=own.mac, bridge=own.bridge, vlan=own.vlan, result=result)

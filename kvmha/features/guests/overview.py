@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access
@@ -17,7 +18,6 @@ from kvmha.tools import libvirt
 from kvmha.tools.domain import graphics_passwords, next_start
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -30,7 +30,8 @@ LIBVIRT_TIMEOUT_S = 5.0
 
 NOT_KNOWN = "not known: "
 
-IN_CLUSTER, IN_LIBVIRT = "cluster", "libvirt"
+IN_CLUSTER = "cluster"
+IN_LIBVIRT = "libvirt"
 
 
 class GuestOverview(Record):
@@ -60,7 +61,8 @@ def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: 
 
     Raises UserError if the definitions cannot be read.
     """
-    stored, primitives = read_definitions(live.root), live.records.primitives()
+    stored = read_definitions(live.root)
+    primitives = live.records.primitives()
     guests = sorted((each for each in primitives if each.agent in GUEST_AGENTS), key=lambda guest: guest.id)
     states = gather_run_states(host, live, status, only=only)
     overviews = [_with_run_state(_overview(guest, stored, status), states) for guest in guests]
@@ -116,9 +118,14 @@ def _overview(guest: Resource, stored: Mapping[str, StoredDefinition], status: C
         return overview
     size = definitions.parse(kept.xml, guest.id)
     return overview.replace(
-        definition=IN_CLUSTER, memory_mib=size.memory_mib, vcpus=size.vcpus, revision=kept.revision,
-        changed_at=kept.changed_at, changed_by=kept.changed_by, changed_on=kept.changed_on,
-    )  # fmt: skip
+        definition=IN_CLUSTER,
+        memory_mib=size.memory_mib,
+        vcpus=size.vcpus,
+        revision=kept.revision,
+        changed_at=kept.changed_at,
+        changed_by=kept.changed_by,
+        changed_on=kept.changed_on,
+    )
 
 
 def _with_run_state(guest: GuestOverview, states: Mapping[str, tuple[str, str]]) -> GuestOverview:

@@ -5,6 +5,8 @@ Invariant: a pause never makes the cluster restart the guest, and no guest is re
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.change import find_guest
@@ -20,7 +22,6 @@ from kvmha.remedy import advise
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.host import Host
@@ -69,7 +70,8 @@ def resume_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
     """Have a guest go on that is paused, asleep, or waits for others. Raises UserError, CommandError."""
     with operate(host, "guest resume", name, kind=CONTROL, is_dry_run=is_dry_run) as operation:
         guest = _ActiveGuest(host, name, operation)
-        seen, libvirt = guest.seen, guest.libvirt
+        seen = guest.seen
+        libvirt = guest.libvirt
         if seen.state in guest_state.AWAKE:
             return PauseChange(guest=name, result="unchanged", node=guest.node)
         is_asleep = seen.state == "pmsuspended"
@@ -89,9 +91,11 @@ class _ActiveGuest:
     """A guest that has a process on one node, and with which the cluster does nothing now. Raises UserError."""
 
     def __init__(self, host: Host, name: str, operation: Operation) -> None:
-        live, status = operation.check_unfinished(query_cluster(host)), safety.query_status(host)
+        live = operation.check_unfinished(query_cluster(host))
+        status = safety.query_status(host)
         configured = live.records.effective(find_guest(live.records, name))
-        self.params, self.as_node = configured.params, configured.meta.get("remote-node", "")
+        self.params = configured.params
+        self.as_node = configured.meta.get("remote-node", "")
         self.run_state, remark = gather_run_states(host, live, status).get(name, (run_state.STOPPED, ""))
         start = f"kvmha guest start {name}"
         if self.run_state == run_state.STOPPED:
@@ -118,7 +122,8 @@ class _ActiveGuest:
             raise UserError(f"{name}: cannot be reached on {self.node}: {error}") from None
         if domain is None or not domain.is_active:
             raise UserError(f"{name}: libvirt on {self.node} does not run it", "see " + advise("kvmha status"))
-        self.identity, self.seen = domain.identity, domain.seen
+        self.identity = domain.identity
+        self.seen = domain.seen
 
     def waits_for_room(self) -> bool:
         """Tell whether kvmha cluster watch has paused it for a full pool, and would resume it."""

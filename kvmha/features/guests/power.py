@@ -7,6 +7,7 @@ the guest's end is no failure, and its agent still proves that it is absent.
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import room_check, safety
 from kvmha.actions.command_frame import guest_watch, unfinished
@@ -29,7 +30,6 @@ from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate, rest
 from kvmha.tools.pacemaker.cib import guest_definitions, guest_order, kept_stopped, move_constraint, target_role
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Sequence
 
@@ -40,9 +40,11 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Document, Element
     from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
-STOPPING, MIGRATING = "Stopping", "Migrating"
+STOPPING = "Stopping"
+MIGRATING = "Migrating"
 
-REFUSED, FAILED = "refused", "failed"
+REFUSED = "refused"
+FAILED = "failed"
 
 REMEDIES = {
     "start": "the cluster goes on starting it; " + advise("kvmha guest stop {guest}", "stops it"),
@@ -105,8 +107,9 @@ def switch_guest(
     host: Host, name: str, verb: str, options: ChangeOptions, *, is_forced: bool = False, along: Collection[str] = ()
 ) -> PowerChange:
     """Start, stop or restart a guest; the guests ``along`` may do so with it. Raises UserError, CommandError."""
-    kind, remedy = STOP if verb == "stop" else CONTROL, REMEDIES[verb].format(guest=name)
-    with claim_guests(host, options, name, kind=kind, details="--force" * is_forced, remedy=remedy) as (
+    kind = STOP if verb == "stop" else CONTROL
+    remedy = REMEDIES[verb].format(guest=name)
+    with claim_guests(host, options, name, kind=kind, details="--force" if is_forced else "", remedy=remedy) as (
         operation,
         store,
     ):
@@ -123,8 +126,13 @@ class GuestPower:
 
     def __init__(self, operation: Operation, store: GuestStore, name: str, along: Collection[str] = ()) -> None:
         self._along = along
-        self._operation, self._store, self._name, live = operation, store, name, store.live
-        self._host, self._live, self._options = store.host, live, store.options
+        self._operation = operation
+        self._store = store
+        self._name = name
+        live = store.live
+        self._host = store.host
+        self._live = live
+        self._options = store.options
         self._resource = find_guest(live.records, name)
         self._seen = self._store.status.resource(name)
         self._nodes = self._seen.nodes if self._seen is not None else ()
@@ -138,7 +146,8 @@ class GuestPower:
 
     def start(self) -> PowerChange:
         """Have the cluster run the guest, and forget its failures; one that runs keeps running."""
-        name, host = self._name, self._host
+        name = self._name
+        host = self._host
         self._refuse_migration()
         self._refuse_other_site()
         after = self._live.edited(self._let_run)
@@ -146,9 +155,12 @@ class GuestPower:
             self._refuse_unmanaged()
         if not self._nodes and not self._is_wanted:
             change = room_check.ConfigurationChange(
-                before=self._live.text, after=after.text, subject=f"{self._options.command} {name}",
-                is_overridden=self._options.is_overridden, is_dry_run=self._options.is_dry_run,
-            )  # fmt: skip
+                before=self._live.text,
+                after=after.text,
+                subject=f"{self._options.command} {name}",
+                is_overridden=self._options.is_overridden,
+                is_dry_run=self._options.is_dry_run,
+            )
             disturbed = safety.find_disturbed(host, name, self._live.text, after.text)
             self._store.refuse((*room_check.find_objections(host, change), *disturbed))
         choose_disks = self._check_left_disks()
@@ -320,7 +332,8 @@ class GuestPower:
 
     def _refuse_other_site(self) -> None:
         """Raise UserError for a guest that another site may run; --override is for a cluster that has no standby."""
-        name, described = self._name, self._store.described
+        name = self._name
+        described = self._store.described
         if not kept_stopped.is_at_other_site(self._live.root, name):
             return
         problem = f"{name}: is kept stopped, as it has left for another site"
@@ -360,7 +373,8 @@ class GuestPower:
 
     def _check_others(self, after: Document, verb: str) -> None:
         """Report what cannot run without the guest; another guest is an objection."""
-        live, host = self._live.records, self._host
+        live = self._live.records
+        host = self._host
 
         def list_stopping(document: Document) -> set[str]:
             changes = crm_simulate.simulate(host, document.text).disruptions()
@@ -405,7 +419,8 @@ class GuestPower:
     def _pin(self, *, is_banned: bool) -> None:
         """Have the guest run on its node; while it is banned, nowhere."""
         now = int(self._host.wall_clock())
-        until, banned_until = now + int(self._timeout_s), now + BAN_S if is_banned else 0
+        until = now + int(self._timeout_s)
+        banned_until = now + BAN_S if is_banned else 0
 
         def edit(root: Element) -> None:
             self._refuse_move(root)
@@ -452,7 +467,8 @@ class GuestPower:
         self, running: RunningGuest, *, is_forced: bool, renew: Callable[[], None] = lambda: None
     ) -> None:
         """Wait until the agent stops the guest, or has; ``renew`` is called before a ban would end."""
-        host, renewed_at = self._host, self._host.now()
+        host = self._host
+        renewed_at = self._host.now()
 
         def is_stopping(seen: Resource | ResourceStatus) -> bool:
             # On two nodes it is the stop that ends a migration.

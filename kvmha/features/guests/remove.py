@@ -5,6 +5,8 @@ Those of pools begin their seven days, after which kvmha pool prune deletes them
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import unfinished
 from kvmha.actions.command_frame.frame import UnfinishedError, operate
@@ -24,7 +26,6 @@ from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import disk_records, kept_stopped, own_properties, pool_disks
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.actions.guest_config.guest_store import ChangeOptions
@@ -52,11 +53,15 @@ class Removal(Record):
 def remove_guest(host: Host, name: str, options: ChangeOptions) -> Removal:
     """Stop a guest, keep its definition in a file, and remove it from the cluster. Raises UserError, CommandError."""
     with claim_guests(host, options, name) as (operation, store):
-        live, described, seen = store.live, store.described, store.status.resource(name)
-        resource, stored = find_guest(live.records, name), read_definitions(live.root)
+        live = store.live
+        described = store.described
+        seen = store.status.resource(name)
+        resource = find_guest(live.records, name)
+        stored = read_definitions(live.root)
         if seen is not None and seen.nodes and not seen.is_managed:
             raise _still_running_error(name, seen.nodes, "not managed")
-        domain, path = overview.domain_name(resource), resource.params.get("config", "")
+        domain = overview.domain_name(resource)
+        path = resource.params.get("config", "")
         # A run that was interrupted may have left a definition that the guest does not start from.
         is_kept = bool(resource.params.get("definition"))
         if is_kept and domain in stored:
@@ -98,7 +103,8 @@ def forget_unfinished(host: Host, name: str, options: ChangeOptions) -> bool:
 
 def _find_own_pool_disks(live: cib.Document, name: str) -> tuple[PoolDisk, ...]:
     """Return the disks of pools that a guest's definition names, and no other that the cluster keeps."""
-    disks, stored = pool_disks.read(live.records), read_definitions(live.root)
+    disks = pool_disks.read(live.records)
+    stored = read_definitions(live.root)
     resource = find_guest(live.records, name)
     own = stored.pop(overview.domain_name(resource), None)
     if not disks or own is None or not resource.params.get("definition"):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import functools
 import re
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from kvmha.actions.admission import definition, node_objections, safety
 from kvmha.actions.command_frame import unfinished
@@ -37,7 +37,6 @@ from kvmha.tools.pacemaker.cib import (
 )
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -73,7 +72,8 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
     with claim_guests(host, options, old, new, order=old) as (operation, store):
         live = store.live
         begun = [work for work in operation.find_begun(live, RENAME) if (work.order, work.guest) == (old, new)]
-        is_continued, at = bool(begun), (begun[0].since if begun else None) or host.wall_clock()
+        is_continued = bool(begun)
+        at = (begun[0].since if begun else None) or host.wall_clock()
         edit = functools.partial(_edit, store=store, old=old, new=new, at=at)
         after = live if is_continued else _check(store, old, new, edit, copies)
         renaming = Renaming(
@@ -110,8 +110,11 @@ def _note_unfinished(root: Element, name: str, note: str) -> None:
 
 def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None], copies: Copies) -> Document:
     """Return the configuration after the renaming. Raises UserError."""
-    host, live, options = store.host, store.live, store.options
-    params, seen = find_guest(live.records, old).params, store.status.resource(old)
+    host = store.host
+    live = store.live
+    options = store.options
+    params = find_guest(live.records, old).params
+    seen = store.status.resource(old)
     if new != definition.resource_name(new) or len(new) > LONGEST_NAME:
         raise UserError(f'not a name: "{new}" (expected a letter or _, then letters, digits, dots, _ and -)')
     if seen is not None and (seen.nodes or seen.pending):
@@ -126,10 +129,15 @@ def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None
     objections = [*copies.find_objections(old, new), *_find_patterns(live, old, new)]
     if is_domain_renamed:
         objections += node_objections.find_objections(
-            host, new, definition.parse(read_definitions(after.root)[new].xml, new), params,
-            here=safety.own_node(host, store.status), nodes=safety.list_online(store.status), unreachable=set(),
+            host,
+            new,
+            definition.parse(read_definitions(after.root)[new].xml, new),
+            params,
+            here=safety.own_node(host, store.status),
+            nodes=safety.list_online(store.status),
+            unreachable=set(),
             warn=options.warn,
-        )  # fmt: skip
+        )
     store.refuse([*objections, *safety.find_disturbed(host, new, live.text, after.text)])
     return after
 
@@ -157,7 +165,8 @@ def _list_notes(store: GuestStore, after: Document, old: str, new: str) -> Itera
 
 def _copy_firmware(store: GuestStore, old: str, new_xml: str) -> None:
     """Make the copies of UEFI variables that get another path, if the guest last ran before agents made any."""
-    host, live = store.host, store.live
+    host = store.host
+    live = store.live
     xml = read_definitions(live.root)[old].xml
     uuid = definition.parse(xml, old).uuid
     text = own_properties.read(live.records, firmware_copies.BLOCK).get(firmware_copies.property_name(old), "")
@@ -190,7 +199,9 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
     """Rename a guest in a configuration. Raises UserError."""
     _refuse_busy(root, old, new)
     live = cib.read_records(root)
-    params, stored, author = find_guest(live, old).params, read_definitions(root), store.options.author
+    params = find_guest(live, old).params
+    stored = read_definitions(root)
+    author = store.options.author
     move_constraint.remove(root, old)
     resource_name.rename(root, old, new)
     if params.get("definition") and params.get("domain") == old and old in stored:
@@ -198,9 +209,12 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
             raise UserError(f"{old}: the cluster has a domain {new} already (choose another name)")
         kept = stored.pop(old)
         stored[new] = kept.replace(
-            xml=renamed_definition.rename(store.host, kept.xml, new), revision=kept.revision + 1,
-            changed_at=author.at, changed_by=author.name, changed_on=author.node,
-        )  # fmt: skip
+            xml=renamed_definition.rename(store.host, kept.xml, new),
+            revision=kept.revision + 1,
+            changed_at=author.at,
+            changed_by=author.name,
+            changed_on=author.node,
+        )
         cib_definitions.write(root, stored)
         editor.set_value(root, editor.require_element(root, new), "instance_attributes", "domain", new)
     for block, prefix in (

@@ -7,6 +7,7 @@ them too. Nothing is taken from a running guest: its system would have to agree.
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.host import CommandError
@@ -14,7 +15,6 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.domain.sizes import parse_room
 from kvmha.tools.libvirt import resize
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
@@ -27,12 +27,18 @@ BLOCK_MIB = 128
 
 
 def grow_running(
-    host: Host, name: str, params: Mapping[str, str], node: str, xml: str, fields: Collection[str],
+    host: Host,
+    name: str,
+    params: Mapping[str, str],
+    node: str,
+    xml: str,
+    fields: Collection[str],
     options: ChangeOptions,
-) -> bool:  # fmt: skip
+) -> bool:
     """Bring these fields, memory or vcpu, of a guest on that node up to a definition; tell whether any has grown."""
     libvirt = resize.GuestResize(host, libvirt_access.node_uri(host, params, node), lambda: resize.PLUG_LIMIT)
-    guest, wanted = GuestIdentity(name=params["domain"]), parse_room(xml)
+    guest = GuestIdentity(name=params["domain"])
+    wanted = parse_room(xml)
     try:
         running = libvirt.live_definition(guest)
     except CommandError as error:
@@ -40,7 +46,8 @@ def grow_running(
         return False
     if not running:
         return False
-    now, has_grown = parse_room(running), False
+    now = parse_room(running)
+    has_grown = False
 
     def grow(what: str, before: int, find_obstacle: Callable[[], str], plug: Callable[[], bool]) -> bool:
         try:
@@ -49,23 +56,27 @@ def grow_running(
             obstacle = f"{error} (the same command tries again)"
         tense = "would take" if options.is_dry_run else "takes"
         options.report(
-            f"{name}: {what} cannot take effect at once: {obstacle}" if obstacle else
-            f"{name}: {what} {tense} effect at once, {before} before"
-        )  # fmt: skip
+            f"{name}: {what} cannot take effect at once: {obstacle}"
+            if obstacle
+            else f"{name}: {what} {tense} effect at once, {before} before"
+        )
         return not obstacle
 
     added = wanted.memory_mib - now.memory_mib
     if "memory" in fields and added > 0 and now.most_memory_mib > now.memory_mib:
         has_grown |= grow(
-            f"{wanted.memory_mib} MiB", now.memory_mib, functools.partial(_memory_error, libvirt, node, now, added),
+            f"{wanted.memory_mib} MiB",
+            now.memory_mib,
+            functools.partial(_memory_error, libvirt, node, now, added),
             functools.partial(libvirt.add_memory, guest, added, now.free_slot or 0),
-        )  # fmt: skip
+        )
     if "vcpu" in fields and wanted.vcpus > now.vcpus and now.most_vcpus > now.vcpus:
         has_grown |= grow(
-            f"vcpu {wanted.vcpus}", now.vcpus,
+            f"vcpu {wanted.vcpus}",
+            now.vcpus,
             lambda: f"it was started with a maximum of {now.most_vcpus}" if wanted.vcpus > now.most_vcpus else "",
             functools.partial(libvirt.set_vcpus, guest, wanted.vcpus),
-        )  # fmt: skip
+        )
     return has_grown
 
 

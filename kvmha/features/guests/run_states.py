@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.status.guest_waits import query_wait
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.guest_processes import query_status
@@ -13,7 +15,6 @@ from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_order, node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -28,15 +29,20 @@ def gather_run_states(
     for failure in (each for each in node_status.failed_operations(live.root) if each.rc in REDUCED):
         remarks.setdefault(failure.resource, []).append((failure.node, failure.reason))
     migrations = find_failed_migrations(node_status.operation_results(live.root))
-    after, lost = guest_order.read_after(live.records), {node.name for node in status.nodes if not node.is_online}
+    after = guest_order.read_after(live.records)
+    lost = {node.name for node in status.nodes if not node.is_online}
     states = {}
     for seen in (each for each in status.resources if each.agent.replace("::", ":") in GUEST_AGENTS):
         guest = run_state.ClusterGuest(
-            name=seen.name, nodes=seen.nodes, pending=seen.pending, is_failed=seen.is_failed,
-            is_lost=bool(seen.nodes) and lost.issuperset(seen.nodes), is_blocked=seen.is_blocked,
+            name=seen.name,
+            nodes=seen.nodes,
+            pending=seen.pending,
+            is_failed=seen.is_failed,
+            is_lost=bool(seen.nodes) and lost.issuperset(seen.nodes),
+            is_blocked=seen.is_blocked,
             has_failed_migration=seen.name in migrations and len(seen.nodes) > 1,
             remark=run_state.find_remark(remarks.get(seen.name, ()), seen.nodes),
-        )  # fmt: skip
+        )
         state, remark = run_state.judge_run_state(guest, answers)
         may_wait = seen.nodes and after.get(seen.name) and only in ("", seen.name)
         wait = query_wait(host, seen.name, seen.nodes[0], state, answers) if may_wait else ""

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.features.guests import first_boot, first_login
 from kvmha.tools.domain import interfaces
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -19,7 +20,8 @@ class Seed:
     def __init__(self, host: Host, new: NewGuest, report: Callable[[str], None]) -> None:
         self._login = login = first_login.read(host, new.name, new.login)
         self._given = first_boot.read_seed(host, new.user_data, new.network_config)
-        self._has_login, self._name_servers = bool(new.login), login.name_servers
+        self._has_login = bool(new.login)
+        self._name_servers = login.name_servers
         self._parts = [first_boot.read_user_data(host, new.user_data)] if new.user_data and new.login else []
         password = first_login.read_password(host, new.name, new.login["password-file"]) if login.has_password else ""
         if own := first_login.format_user_data(login, password):
@@ -33,7 +35,7 @@ class Seed:
 
     def describe(self) -> list[object]:
         """Return what is the same for the same order, on any node. The cluster keeps its digest, so no password."""
-        return [*sorted(self._given.items()), *[self._login] * self._has_login]
+        return [*sorted(self._given.items()), *([self._login] if self._has_login else [])]
 
     def list_files(self, machine: str) -> dict[str, str]:
         """Return the files for cloud-init by name, for the guest of this definition."""
@@ -41,9 +43,7 @@ class Seed:
         if self._has_login:
             files["user-data"] = first_boot.combine_user_data(*self._parts)
         if self._login.addresses:
-            login, mac = (
-                self._login.replace(name_servers=self._name_servers),
-                interfaces.list_interfaces(machine)[0].mac,
-            )
+            login = self._login.replace(name_servers=self._name_servers)
+            mac = interfaces.list_interfaces(machine)[0].mac
             files["network-config"] = first_login.format_network_config(login, mac)
         return files

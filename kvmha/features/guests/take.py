@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config import change, libvirt_domains
 from kvmha.actions.guest_config.guest_store import claim_guests
@@ -12,7 +14,6 @@ from kvmha.policy.claims import CONTROL
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import differences
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -33,8 +34,12 @@ def take_definition(host: Host, name: str, options: ChangeOptions) -> Update:
 
 
 def _take(operation: Operation, store: GuestStore, name: str) -> Update:
-    host, live, status, options = store.host, store.live, store.status, store.options
-    kept, params = change.read_kept_definition(live, name), change.find_guest(live.records, name).params
+    host = store.host
+    live = store.live
+    status = store.status
+    options = store.options
+    kept = change.read_kept_definition(live, name)
+    params = change.find_guest(live.records, name).params
     seen = status.resource(name)
     nodes = dict.fromkeys((*(seen.nodes if seen is not None else ()), safety.own_node(host, status)))
     domains = [(node, domain) for node in nodes if (domain := _find_domain(host, params, node)) is not None]
@@ -47,8 +52,9 @@ def _take(operation: Operation, store: GuestStore, name: str) -> Update:
         # libvirt's own text of a definition is longer, and says the same.
         return store_definition(operation, store, name, change.read_kept_text(live, name), source=source)
     # A dry run reports the differences with the change.
-    for line in () if options.is_dry_run else lines:
-        options.report(f"    {line}")
+    if not options.is_dry_run:
+        for line in lines:
+            options.report(f"    {line}")
     earlier = [each.xml for each in list_revisions(host, live, name, options.warn)[1:]] if kept.revision > 1 else []
     remedy = "make your change with " + advise(f"kvmha guest edit {name}") + " instead"
     objections = [

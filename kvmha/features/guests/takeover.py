@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access, safety
@@ -25,7 +26,6 @@ from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
@@ -116,10 +116,18 @@ def _swap(resource: Resource, params: Mapping[str, str], size: definitions.Defin
     if size is not None and adopt_utilization.MEMORY in before:
         after = {**before, adopt_utilization.MEMORY: str(size.memory_mib)}
     return Swap(
-        resource=resource.id, old_agent=GUEST_AGENT, new_agent=GUEST_AGENT, old_params=resource.params,
-        new_params=params, notes=(), refusals=(), monitor=None, is_held=adopt_plan.ADOPTING in resource.meta,
-        old_utilization=before, new_utilization=after,
-    )  # fmt: skip
+        resource=resource.id,
+        old_agent=GUEST_AGENT,
+        new_agent=GUEST_AGENT,
+        old_params=resource.params,
+        new_params=params,
+        notes=(),
+        refusals=(),
+        monitor=None,
+        is_held=adopt_plan.ADOPTING in resource.meta,
+        old_utilization=before,
+        new_utilization=after,
+    )
 
 
 def _validated(host: Host, swap: Swap) -> Swap:
@@ -154,14 +162,15 @@ def _read_definition(host: Host, resource: Resource, node: str) -> tuple[str, st
 def find_snapshots(host: Host, resource: Resource, name: str, nodes: Iterable[str]) -> list[str]:
     """Return a message for each node whose libvirt would forget snapshots of a guest with its persistent domain."""
     messages = []
-    for node in () if resource.params.get("config") else nodes:
-        with contextlib.suppress(CommandError):
-            domain = libvirt_access.domains_at(host, libvirt_access.node_uri(host, resource.params, node)).kept_domain(
-                name
-            )
-            messages += (
-                [libvirt_domains.snapshots_error(domain, node)] if domain is not None and domain.snapshots else []
-            )
+    if not resource.params.get("config"):
+        for node in nodes:
+            with contextlib.suppress(CommandError):
+                domain = libvirt_access.domains_at(
+                    host, libvirt_access.node_uri(host, resource.params, node)
+                ).kept_domain(name)
+                messages += (
+                    [libvirt_domains.snapshots_error(domain, node)] if domain is not None and domain.snapshots else []
+                )
     return messages
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.admission import conflicts, safety
 from kvmha.actions.guest_config import change, old_configurations, renamed_definition
 from kvmha.actions.guest_config.guest_store import claim_guests, open_history, query_cluster
@@ -17,7 +19,6 @@ from kvmha.tools.domain import boot_order, graphics_passwords
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 

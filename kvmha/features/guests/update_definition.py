@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition, safety
 from kvmha.actions.command_frame.frame import SAME_COMMAND
@@ -20,7 +21,6 @@ from kvmha.tools.domain import addresses, boot_order, differences, sizes
 from kvmha.tools.guest_images import virt_xml
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -48,15 +48,28 @@ class Update(Record):
 
 
 def store_definition(
-    operation: Operation, store: GuestStore, name: str, xml: str, *, source: str, assignments: Sequence[str] = (),
+    operation: Operation,
+    store: GuestStore,
+    name: str,
+    xml: str,
+    *,
+    source: str,
+    assignments: Sequence[str] = (),
     objections: Sequence[str] = (),
-) -> Update:  # fmt: skip
+) -> Update:
     """Give a claimed guest this definition; messages call it ``source``. Raises UserError, CommandError."""
-    host, reason = store.host, ""
+    host = store.host
+    reason = ""
     planned = change.plan_update(
-        host, store.live, store.described, name, xml, source=source, author=store.options.author,
+        host,
+        store.live,
+        store.described,
+        name,
+        xml,
+        source=source,
+        author=store.options.author,
         assignments=assignments,
-    )  # fmt: skip
+    )
     is_changed = store.check(planned, objections=objections)
     if is_changed:
         store.report_definition(planned)
@@ -88,7 +101,8 @@ def _query_update(host: Host, name: str, *, is_changed: bool) -> Update:
 def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOptions) -> Update:
     """Change sizes, processor, machine type, boot order, fields, and what virt-xml can change."""
     start = next((number for number, text in enumerate(changes) if text.startswith("-")), len(changes))
-    assignments, virt_options = changes[:start], changes[start:]
+    assignments = changes[:start]
+    virt_options = changes[start:]
     if not changes:
         raise UserError(f"{name}: nothing to set (expected memory=4G, vcpu=4, or -- and options of virt-xml)")
     pairs = [(assignment, *assignment.partition("=")[::2]) for assignment in join_units(assignments)]
@@ -111,7 +125,8 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
         update = store_definition(operation, store, name, xml, source=name, assignments=fields)
         if not values or not update.guest.node:
             return update
-        operation.remedy, live = SAME_COMMAND, store.live
+        operation.remedy = SAME_COMMAND
+        live = store.live
         if operation.proceed():
             # What the cluster counts now: an older node may have changed it since.
             live = cib.query_document(host)
@@ -136,7 +151,8 @@ def set_sizes(name: str, xml: str, values: Mapping[str, str]) -> str:
 
 def _set_boot_order(name: str, xml: str, text: str) -> str:
     """Return a definition with a boot order such as sda,vda. Raises UserError."""
-    names, known = [word.strip().lower() for word in text.split(",")], boot_order.list_bootable(xml)
+    names = [word.strip().lower() for word in text.split(",")]
+    known = boot_order.list_bootable(xml)
     if not {*names} <= {*known} or len({*names}) < len(names):
         expected = f"some of {', '.join(known)}, with commas, each once" if known else "a guest with a disk"
         raise UserError(f'{name}: {BOOT}: not valid: "{text}" (expected {expected})')
@@ -152,7 +168,8 @@ def store_file(host: Host, name: str, path: str, options: ChangeOptions) -> Upda
 def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     """Have a person edit the definition, without a claim; the text is kept in a file if it cannot be stored."""
     live = query_cluster(host)
-    kept, before = change.read_kept_definition(live, name), change.read_kept_text(live, name)
+    kept = change.read_kept_definition(live, name)
+    before = change.read_kept_text(live, name)
     if options.is_dry_run:
         remedy = f"run kvmha guest show {name} --xml > FILE, edit FILE, then repeat this command with FILE"
         raise UserError(f"--dry-run: needs FILE, since the editor's text would be lost ({remedy})")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition
 from kvmha.actions.command_frame.frame import operate
@@ -33,7 +34,6 @@ from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes
 from kvmha.tools.qemu import qemu_img, uefi_variables
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -109,7 +109,10 @@ class _Import:
     """Its methods are called in their order here."""
 
     def __init__(self, operation: Operation, store: GuestStore, source: Source, order: ImportOrder) -> None:
-        self._host, self._options, self._source, self._order = store.host, store.options, source, order
+        self._host = store.host
+        self._options = store.options
+        self._source = source
+        self._order = order
         names = [word.partition("=")[2] for word in order.arguments if word.startswith("name=")]
         self._name = names[0] if names else definition.resource_name(source.machine.name)
         words = [word for word in order.arguments if not word.startswith("name=")]
@@ -118,9 +121,11 @@ class _Import:
         self._processor = {field: values[field] for field in guest_processor.FIELDS if field in values}
         guest_processor.refuse_bad_values(self._name, values)
         self._nodes: guest_processor.GuestNodes | None = None
-        self._pool, self._networks = values.get("pool", ""), parse_networks(self._name, values.get("network", ""))
+        self._pool = values.get("pool", "")
+        self._networks = parse_networks(self._name, values.get("network", ""))
         self.guest = ImportedGuest(operation, store, self._name, fields)
-        self._fields, self._converts = fields, False
+        self._fields = fields
+        self._converts = False
         self._files: Mapping[str, bytes] = {}
         self._stamp = self._xml = ""
         self._values = values
@@ -143,13 +148,14 @@ class _Import:
 
     def is_added(self) -> bool:
         """Tell whether the same order has added the guest from the source as it is. Raises UserError for any other."""
-        live, name = self.guest.store.live, self._name
+        live = self.guest.store.live
+        name = self._name
         kept = change.read_definitions(live.root).get(name)
         if kept and live.records.resource(name) and definition.parse(kept.xml, name).uuid == self._machine.uuid:
             self._source.open_disks()
             self._note_order(self._source.query_stamp(), has_passed=self._order.is_tried)
             self.guest.refuse_other_order(
-                other="with other arguments" + ", or has not passed --try" * self._order.is_tried
+                other="with other arguments" + (", or has not passed --try" if self._order.is_tried else "")
             )
             self._options.report(f"{name}: exists already, made by the same command from the same source")
             return True
@@ -157,12 +163,13 @@ class _Import:
         return False
 
     def _note_order(self, stamp: str, *, has_passed: bool) -> None:
-        options = ["--as-is"] * self._order.is_as_is + ["--try"] * has_passed
+        options = (["--as-is"] if self._order.is_as_is else []) + (["--try"] if has_passed else [])
         self.guest.set_source("its source", stamp, (*self._order.arguments, *options))
 
     def check(self) -> None:
         """Make all checks, the quick ones first, and report what the guest becomes."""
-        guest, source = self.guest, self._source
+        guest = self.guest
+        source = self._source
         if source.machine.snapshots and not self._options.is_overridden:
             remedy = "delete them; --override imports its current state without them"
             raise SourceError(f"has snapshots: {', '.join(source.machine.snapshots)} ({remedy})")
@@ -196,7 +203,8 @@ class _Import:
 
     def _choose_devices(self) -> str:
         """Return the devices that a guest of VMware gets, if its conversion goes well."""
-        machine, self._converts = self._source.machine, False
+        machine = self._source.machine
+        self._converts = False
         if self._source.kind != sources.VMWARE:
             return ""
         has_no_drivers = machine.is_windows and not self._host.exists(virt_v2v.WINDOWS_DRIVERS)
@@ -233,7 +241,8 @@ class _Import:
             machine = vmware_devices.choose_devices(machine, devices, is_converted=self._converts)
         machine = node_fit.with_offered_devices(self._host, machine)
         machine, kind = node_fit.with_machine_type(self._host, machine)
-        xml, store = imported_definition.render(machine, kind), self.guest.store
+        xml = imported_definition.render(machine, kind)
+        store = self.guest.store
         self._nodes = self._nodes or guest_processor.GuestNodes(store, self._name, kind, self._fields)
         xml, changed = fit_processor(self._nodes, machine, xml, self._processor, store.warn_once)
         snapshots = [f"the snapshot {name}" for name in machine.snapshots]
@@ -242,7 +251,8 @@ class _Import:
         self._xml = node_offers.fit_to_nodes(store, self._name, xml, self._fields, is_windows=machine.is_windows)
 
     def _read_firmware(self) -> dict[str, bytes]:
-        machine, files = self._machine, {}
+        machine = self._machine
+        files = {}
         tpm = "tpm-00.permall" if machine.tpm_version == "1.2" else "tpm2-00.permall"
         for name, drive, extract in (
             (NVRAM, machine.variables, firmware_volumes.extract_variables),
@@ -272,8 +282,10 @@ class _Import:
         return self._boot.replace(target=target, reason=printable(self._boot.reason))
 
     def _report_boot(self) -> None:
-        machine, boot, cards = self._machine, self._describe_boot(), boot_choice.describe_cards(self._machine)
-        firmware = self._firmware.value.upper() + " with TPM" * bool(machine.tpm_version)
+        machine = self._machine
+        boot = self._describe_boot()
+        cards = boot_choice.describe_cards(self._machine)
+        firmware = self._firmware.value.upper() + (" with TPM" if machine.tpm_version else "")
         disks = "".join(f"; {drive.key} becomes {drive.target}" for drive in machine.disks)
         vcpus = machine.vcpus or machine.sockets * machine.cores
         self._say(
@@ -290,17 +302,23 @@ class _Import:
             self._say(f"{line} ({reason})" if reason else line)
 
     def _report_machine(self) -> None:
-        machine, source = self._machine, self._source
+        machine = self._machine
+        source = self._source
         kept = {
-            "UUID": source.machine.uuid, "SMBIOS": machine.smbios,
+            "UUID": source.machine.uuid,
+            "SMBIOS": machine.smbios,
             "MAC addresses": machine.cards and all(card.mac for card in source.machine.cards),
             "PCI addresses": source.kind == sources.PROXMOX,
             **{f"the name ens{bus.slot_number}": True for bus in machine.buses if bus.slot_number},
-            **{f"the name enp0s{card.address.slot}": vmware_devices.may_be_linux(machine) for card in machine.cards
-               if card.address and card.address.bus == "root"},
+            **{
+                f"the name enp0s{card.address.slot}": vmware_devices.may_be_linux(machine)
+                for card in machine.cards
+                if card.address and card.address.bus == "root"
+            },
             "VLAN tags": any(card.vlan or card.trunks for card in machine.cards),
-            "UEFI variables": machine.variables, "TPM": self._files.keys() - {NVRAM},
-        }  # fmt: skip
+            "UEFI variables": machine.variables,
+            "TPM": self._files.keys() - {NVRAM},
+        }
         if any(kept.values()):
             self._say(f"keeps {', '.join(name for name, is_kept in kept.items() if is_kept)}")
         self._report_notes()
@@ -322,8 +340,10 @@ class _Import:
         if self._converts:
             return ["its system: converted by virt-v2v, which removes VMware's tools, if it knows the system"]
         is_unknown = self._source.kind == sources.VMWARE and not virt_v2v.may_convert(system)
-        return [f"its system: not converted, as virt-v2v does not know {system}"] * (
-            is_unknown and not self._order.is_as_is
+        return (
+            [f"its system: not converted, as virt-v2v does not know {system}"]
+            if is_unknown and not self._order.is_as_is
+            else []
         )
 
     def _report_notes(self) -> None:
@@ -347,13 +367,19 @@ class _Import:
     def _finish(self, addition: Addition) -> ImportOutcome:
         left_out = tuple(map(printable, self._machine.left_out))
         return ImportOutcome(
-            addition=addition, firmware=self._firmware, boot=self._describe_boot(),
-            interfaces=boot_choice.describe_cards(self._machine), left_out=left_out, changed=self._list_changes(),
-        )  # fmt: skip
+            addition=addition,
+            firmware=self._firmware,
+            boot=self._describe_boot(),
+            interfaces=boot_choice.describe_cards(self._machine),
+            left_out=left_out,
+            changed=self._list_changes(),
+        )
 
     def carry_out(self) -> ImportOutcome:
         """Copy, convert, try and add the guest. Raises UserError, CommandError."""
-        guest, trial, has_failed = self.guest, None, False
+        guest = self.guest
+        trial = None
+        has_failed = False
         guest.reserve()
         guest.make()
         guest.copy()

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import os
 import tempfile
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest
@@ -24,7 +25,6 @@ from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     import contextlib
     from collections.abc import Callable, Mapping, Sequence
@@ -39,10 +39,12 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
     from kvmha.tools.qemu.qemu_block import BlockAccess
 
-WORK, CONVERTING = "import", "converting"
+WORK = "import"
+CONVERTING = "converting"
 
-FIRST_RECORD_S, RECORD_INTERVAL_S = 5.0, 30.0
-"""When the cluster is told how far a copy is, and the pool is asked how full it is."""
+# When the cluster is told how far a copy is, and the pool is asked how full it is.
+FIRST_RECORD_S = 5.0
+RECORD_INTERVAL_S = 30.0
 
 
 class ImportedGuest(PoolGuest):
@@ -67,25 +69,37 @@ class ImportedGuest(PoolGuest):
         self._sources = sources
         self._prefix = f"{WORK}:{hashlib.sha256(stamp.encode() or os.urandom(16)).hexdigest()[:16]}:"
         kept = {}
-        for disk in self.pools.find_unfinished(self.name, WORK) if sources else ():
-            storage, step = self.pools.storage(pool), self._read_step(disk)
-            is_usable = step.isdecimal() or (converts and step in (VIRTIO, EMULATED, AS_IS))
-            if is_usable and disk.state in (MAKING, MADE) and disk.pool == storage.pool.name and disk.target in sources:
-                storage.refuse_unready()
-                if disk.size == storage.round_size(sources[disk.target].size):
-                    kept[disk.target] = disk.origin
+        if sources:
+            for disk in self.pools.find_unfinished(self.name, WORK):
+                storage = self.pools.storage(pool)
+                step = self._read_step(disk)
+                is_usable = step.isdecimal() or (converts and step in (VIRTIO, EMULATED, AS_IS))
+                if (
+                    is_usable
+                    and disk.state in (MAKING, MADE)
+                    and disk.pool == storage.pool.name
+                    and disk.target in sources
+                ):
+                    storage.refuse_unready()
+                    if disk.size == storage.round_size(sources[disk.target].size):
+                        kept[disk.target] = disk.origin
         if kept.keys() != sources.keys():
             # The disks of a guest are converted together.
             kept = {target: origin for target, origin in kept.items() if origin.rpartition(":")[2].isdecimal()}
         # What is allocated in a source may be zeros, so the copy may fit all the same.
         unmeasured = sources.keys() if self.options.is_overridden else kept.keys()
-        self.plan([
-            DiskOrder(
-                target=target, size=source.size, pool=pool, origin=kept.get(target, f"{self._prefix}0"),
-                needed=0 if target in unmeasured else source_disks.measure_data(self.host, source),
-            )
-            for target, source in sources.items()
-        ])  # fmt: skip
+        self.plan(
+            [
+                DiskOrder(
+                    target=target,
+                    size=source.size,
+                    pool=pool,
+                    origin=kept.get(target, f"{self._prefix}0"),
+                    needed=0 if target in unmeasured else source_disks.measure_data(self.host, source),
+                )
+                for target, source in sources.items()
+            ]
+        )
 
     def _read_step(self, disk: PoolDisk) -> str:
         """Return the bytes that are copied, or what the conversion has come to; nothing for a copy of another state."""
@@ -123,10 +137,12 @@ class ImportedGuest(PoolGuest):
     def copy(self) -> None:
         """Copy what is not copied yet. Raises CommandError, also once the pool is too full."""
         for disk in self.disks:
-            source, step = self._sources[disk.target], self._read_step(disk)
+            source = self._sources[disk.target]
+            step = self._read_step(disk)
             if not step.isdecimal() or int(step) >= source.size:
                 continue
-            begun, what = int(step), f"{self.name}: copying {disk.target}"
+            begun = int(step)
+            what = f"{self.name}: copying {disk.target}"
             self.options.report(f"{what}{f': continues after {format_bytes(begun)}' if begun else ''}")
             progress = Progress(self.host, self.options.report, what, source.size)
             progress.skip(begun)
@@ -161,9 +177,11 @@ class ImportedGuest(PoolGuest):
         self._record(CONVERTING, *self.disks)
         images = [self.pools.storage(disk.pool).image(disk) for disk in self.disks]
         devices = run_virt_v2v(
-            self.host, [(image.path, image.image_format) for image in images], images[0].launcher,
+            self.host,
+            [(image.path, image.image_format) for image in images],
+            images[0].launcher,
             lambda line: self.options.report(f"{self.name}: virt-v2v: {line}"),
-        )  # fmt: skip
+        )
         self._record(devices, *self.disks)
 
     def add_stopped(self, xml: str) -> Addition:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition, libvirt_access
 from kvmha.actions.guest_config import guest_ports, guest_processor
@@ -13,7 +14,6 @@ from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.network import bridges, guest_networks
 from kvmha.tools.qemu import qemu_devices
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -28,19 +28,22 @@ TAGS_ON_LINUX_BRIDGES = 11_000_000
 def with_identity(machine: Machine, name: str, digest: str) -> Machine:
     """Return a machine with its name in the cluster, a UUID and MAC addresses; the same source gets the same again."""
     name = name or definition.resource_name(machine.name)
-    changed = [f"name: {name}, was {machine.name}"] * (name != machine.name)
+    changed = [f"name: {name}, was {machine.name}"] if name != machine.name else []
     own = machine.uuid or str(uuid.uuid5(uuid.NAMESPACE_URL, f"kvmha:import:{name}:{digest}"))
-    changed += ["UUID: a new one, as the source has none"] * (not machine.uuid)
+    if not machine.uuid:
+        changed.append("UUID: a new one, as the source has none")
     cards = []
     for number, card in enumerate(machine.cards):
         cards.append(card if card.mac else card.replace(mac=new_machine.derive_mac(own, number)))
-        changed += [f"{card.key}: MAC address {cards[-1].mac}, as the source has none"] * (not card.mac)
+        if not card.mac:
+            changed.append(f"{card.key}: MAC address {cards[-1].mac}, as the source has none")
     return machine.replace(name=name, uuid=own, cards=tuple(cards)).with_notes(changed=changed)
 
 
 def with_bridges(host: Host, machine: Machine, networks: Mapping[str, str]) -> Machine:
     """Return a machine whose cards are on this node's bridges. Raises SourceError, LibvirtError."""
-    connected, old = connect_cards(machine, networks), {card.key: card.network for card in machine.cards}
+    connected = connect_cards(machine, networks)
+    old = {card.key: card.network for card in machine.cards}
     return connected.replace(cards=tuple(_plug_in(host, card, old[card.key]) for card in connected.cards))
 
 
@@ -59,7 +62,8 @@ def _plug_in(host: Host, card: Card, old: str) -> Card:
             if not card.trunks:
                 return card.replace(has_vlan_bridge=True)
             remedy = "expected Open vSwitch, or libvirt 11 and a bridge with vlan_filtering"
-            remedy += f"; or {_suggest_bridge(card, old)}" * bool(card.vlan)
+            if card.vlan:
+                remedy += f"; or {_suggest_bridge(card, old)}"
             raise SourceError(f"{card.key}: libvirt cannot give it its VLANs on {card.network} ({remedy})")
     return card
 
@@ -98,7 +102,7 @@ def with_machine_type(host: Host, machine: Machine) -> tuple[Machine, str]:
 
     newest = machine.replace(version="")
     kind = "kvm" if is_there(newest, "kvm") else "qemu"
-    changed = [f"processor: emulated, as {host.name()} has no KVM"] * (kind != "kvm")
+    changed = [f"processor: emulated, as {host.name()} has no KVM"] if kind != "kvm" else []
     if machine.version and not is_there(machine, kind):
         old = imported_definition.name_machine_type(machine)
         changed.append(f"machine: the newest {machine.chipset}, as QEMU on {host.name()} has no {old}")

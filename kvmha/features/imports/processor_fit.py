@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_config.guest_processor import OF_NEW_GUEST
 from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import describe_cpu, describe_lacks
@@ -9,7 +11,6 @@ from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.imported_definition import name_machine_type
 from kvmha.tools.domain.processor import parse_cpu, set_cpu
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -24,7 +25,9 @@ def fit_processor(
 
     Raises UserError.
     """
-    values, was, changed = {**OF_NEW_GUEST, **given}, machine.cpu.partition(",")[0] or "that of its host", []
+    values = {**OF_NEW_GUEST, **given}
+    was = machine.cpu.partition(",")[0] or "that of its host"
+    changed = []
     try:
         own = cluster_processor.parse_cpu_name(machine.cpu) if "cpu" not in given else None
     except ValueError:

@@ -9,7 +9,7 @@ import contextlib
 import functools
 import posixpath
 import tempfile
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kvmha.host import CommandError, ending_with_us
 from kvmha.policy.foreign_machine import SourceError
@@ -20,7 +20,6 @@ from kvmha.tools.guest_images import boot_sectors
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_io
 from kvmha.tools.vmware import vmdk
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -91,7 +90,8 @@ def open_image(host: Host, storage: Mapping[str, Any], image_format: str, head: 
 
 def _refuse_cut_end(host: Host, options: Mapping[str, Any], head: bytes, length: int) -> None:
     """``qemu-img check`` only looks where a cluster or table begins."""
-    name, image_format = qemu_block.format_name(options), options["driver"]
+    name = qemu_block.format_name(options)
+    image_format = options["driver"]
     raw = qemu_block.format_name({"driver": "raw", "file": options["file"]})
     length = length or qemu_img.parse_size(_run(host, *qemu_img.info_argv(raw, "raw")))
     end, last_compressed = _find_data_ends(host, name, image_format)
@@ -146,7 +146,9 @@ def open_file(host: Host, folder: Folder, file: SourceFile, image_format: str) -
 
 
 def _open_extents(host: Host, folder: Folder, descriptor: SourceFile) -> SourceDisk:
-    pieces, files, start = [], [], 0
+    pieces = []
+    files = []
+    start = 0
     for extent in vmdk.parse_descriptor(folder.read_text(descriptor)):
         if extent.kind != vmdk.ZERO and extent.size:
             file = folder.find(posixpath.join(posixpath.dirname(descriptor.name), extent.name))
@@ -173,7 +175,8 @@ def examine(host: Host, disk: SourceDisk) -> DiskContent:
     def read_block(start: int) -> bytes:
         block = bytearray(BLOCK)
         for piece in disk.pieces:
-            first, end = max(start, piece.start), min(start + BLOCK, piece.start + piece.size)
+            first = max(start, piece.start)
+            end = min(start + BLOCK, piece.start + piece.size)
             if first < end:
                 name = qemu_block.format_name(piece.options)
                 argv = qemu_io.dump_argv(name, piece.options["driver"], first - piece.start, end - first)

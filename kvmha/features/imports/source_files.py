@@ -17,6 +17,7 @@ import tarfile
 import tempfile
 import unicodedata
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, ending_with_us
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
@@ -30,7 +31,6 @@ from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_nbd
 from kvmha.tools.vmware import vmdk
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
     from typing import IO, Any
@@ -137,7 +137,8 @@ class LocalFolder(Folder):
     """A folder of this node."""
 
     def __init__(self, path: str, stack: contextlib.ExitStack) -> None:
-        self._path, self._stack = os.path.realpath(path), stack
+        self._path = os.path.realpath(path)
+        self._stack = stack
 
     def _is_own(self, path: str) -> bool:
         here = os.path.join(self._path, path)
@@ -187,7 +188,8 @@ class Archive(Folder):
     """An OVA, whose members are read where they lie in it."""
 
     def __init__(self, path: str) -> None:
-        self._path, self._members = os.path.realpath(path), dict[str, tuple[int, int]]()
+        self._path = os.path.realpath(path)
+        self._members = dict[str, tuple[int, int]]()
         size = describe_file(os.path.basename(path), self._path).size
         try:
             with tarfile.open(self._path, "r:") as archive:
@@ -261,7 +263,8 @@ class _Part:
     """Reads a file that may be a member of an archive, up to its end."""
 
     def __init__(self, opened: IO[bytes], file: SourceFile) -> None:
-        self._opened, self._left = opened, file.size
+        self._opened = opened
+        self._left = file.size
         opened.seek(file.offset)
 
     def read(self, size: int) -> bytes:
@@ -274,7 +277,10 @@ class OtherHost:
     """A host on which root can log in by ssh. Servers that read its files end with the stack."""
 
     def __init__(self, host: Host, name: str, port: str, stack: contextlib.ExitStack) -> None:
-        self.host, self.name, self._port, self._stack = host, name, port, stack
+        self.host = host
+        self.name = name
+        self._port = port
+        self._stack = stack
         self._address = ssh.format_address(name, port)
         self._access = NodeAccess(host, here="localhost")
 
@@ -285,7 +291,9 @@ class OtherHost:
         except CommandError as error:
             raise SourceError(f"{self.name}: {error}") from None
         if done.rc:
-            remedy = f" (expected that root logs in with a key: ssh-copy-id {self.name})" * (done.rc == ssh.UNREACHED)
+            remedy = (
+                f" (expected that root logs in with a key: ssh-copy-id {self.name})" if done.rc == ssh.UNREACHED else ""
+            )
             reason = (done.err.strip() or f"{words[0]} exited with {done.rc}").splitlines()[-1]
             raise SourceError(f"{self.name}: {reason}{remedy}")
         return done.out
@@ -320,7 +328,8 @@ class OtherHost:
         return self._serve(lambda socket: nbdkit.serve_sftp_argv(self.name, self._port, path, socket))
 
     def _serve(self, make_argv: Callable[[str], Sequence[str]]) -> dict[str, Any]:
-        host, folder = self.host, self._stack.enter_context(tempfile.TemporaryDirectory(prefix="kvmha-", dir="/run"))
+        host = self.host
+        folder = self._stack.enter_context(tempfile.TemporaryDirectory(prefix="kvmha-", dir="/run"))
         options = {"driver": "nbd", "server": {"type": "unix", "path": f"{folder}/socket"}}
         pid, fd = host.start_streaming(*ending_with_us(), *make_argv(f"{folder}/socket"))
         self._stack.callback(os.close, fd)
@@ -351,7 +360,8 @@ class RemoteFolder(Folder):
     is_local = False
 
     def __init__(self, other: OtherHost, path: str) -> None:
-        self._other, self._path = other, path
+        self._other = other
+        self._path = path
 
     def _is_own(self, path: str) -> bool:
         """ESXi has each datastore under its name and under its UUID."""

@@ -7,6 +7,7 @@ import hashlib
 import os
 import posixpath
 import re
+from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from kvmha.actions.command_frame.progress import Progress
@@ -18,7 +19,6 @@ from kvmha.policy.formats import format_bytes
 from kvmha.tools.proxmox import commands, conf_file, guest_conf
 from kvmha.tools.vmware import ovf, vmx
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -26,7 +26,8 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.foreign_machine import Drive, Machine
 
-PROXMOX, VMWARE = "Proxmox", "VMware"
+PROXMOX = "Proxmox"
+VMWARE = "VMware"
 
 URL = r"ssh://(?:([^@/]*)@)?(\w[\w.-]*|\[[0-9a-fA-F:.]+\])(?::([0-9]{1,5}))?(/.+)"
 
@@ -41,7 +42,8 @@ class Source:
     kind = VMWARE
 
     def __init__(self, host: Host, content: bytes, machine: Machine) -> None:
-        self.host, self.machine = host, machine
+        self.host = host
+        self.machine = machine
         self.digest = hashlib.sha256(content).hexdigest()
         self.disks: dict[str, SourceDisk] = {}
         """By the keys of the machine's drives, once they are opened."""
@@ -104,7 +106,8 @@ def _open_remote(host: Host, url: str, stack: contextlib.ExitStack) -> Source:
     match = re.fullmatch(URL, url, re.ASCII)
     if match is None or match[1] not in (None, "root"):
         raise SourceError(f"not a source ({EXPECTED})")
-    other, path = OtherHost(host, match[2].strip("[]"), match[3] or "", stack), unquote(match[4])
+    other = OtherHost(host, match[2].strip("[]"), match[3] or "", stack)
+    path = unquote(match[4])
     if re.fullmatch("/[0-9]+/?", path):
         return _ProxmoxSource(host, other, path.strip("/"))
     if not path.lower().endswith(".vmx"):
@@ -122,7 +125,9 @@ class _ProxmoxSource(Source):
     kind = PROXMOX
 
     def __init__(self, host: Host, other: OtherHost, number: str) -> None:
-        self._other, self._number, self._volumes = other, number, list[str]()
+        self._other = other
+        self._number = number
+        self._volumes = list[str]()
         try:
             self._refuse_running()
         except SourceError as error:
@@ -178,7 +183,8 @@ class _BackupSource(_FolderSource):
     kind = PROXMOX
 
     def __init__(self, host: Host, folder: Folder, name: str) -> None:
-        self._folder, self._names = folder, folder.list_names()
+        self._folder = folder
+        self._names = folder.list_names()
         content = folder.read_text(folder.find(name))
         machine = guest_conf.parse(content, f"vm{_stem(name)}" if _stem(name).isdecimal() else "imported")
         absent = [drive for drive in machine.disks if not drive.is_backed_up and not self._list_images(drive)]
@@ -233,7 +239,10 @@ class _OvfSource(_FolderSource):
     """An export, as an archive or a folder."""
 
     def __init__(self, host: Host, folder: Folder, name: str, stack: contextlib.ExitStack, say: Callable[[str], None]):
-        self._folder, self._name, self._stack, self._say = folder, name, stack, say
+        self._folder = folder
+        self._name = name
+        self._stack = stack
+        self._say = say
         content = folder.read_text(folder.find(name))
         self._package = ovf.parse(content, _stem(name))
         super().__init__(host, content, self._package.machine)
@@ -247,9 +256,10 @@ class _OvfSource(_FolderSource):
         beside = [name for name in own if not posixpath.basename(name).startswith("._")]
         listed = [self._check_manifest(name) for name in beside if name.lower().endswith(".mf")]
         unchecked = [
-            drive.volume for drive in self.machine.disks
+            drive.volume
+            for drive in self.machine.disks
             if drive.volume and not any(self._find(drive.volume).name in each for each in listed)
-        ]  # fmt: skip
+        ]
         if unchecked:
             self._say(f"disks not checked, as no manifest (.mf) has their checksums: {', '.join(unchecked)}")
         signatures = [f"{name} (the signature is not checked)" for name in beside if name.lower().endswith(".cert")]
@@ -262,8 +272,11 @@ class _OvfSource(_FolderSource):
             checksums = ovf.parse_manifest(self._folder.read_text(self._folder.find(manifest)))
         needed = {posixpath.basename(self._name), *(drive.volume for drive in self.machine.disks)}
         by_name = {posixpath.normpath(unquote(name)): checksum for name, checksum in checksums.items()}
-        files = [(self._find(name), by_name[posixpath.normpath(name)]) for name in sorted(needed)
-                 if posixpath.normpath(name) in by_name]  # fmt: skip
+        files = [
+            (self._find(name), by_name[posixpath.normpath(name)])
+            for name in sorted(needed)
+            if posixpath.normpath(name) in by_name
+        ]
         progress = Progress(self.host, self._say, "checksums", sum(file.size for file, _ in files))
         for file, (algorithm, checksum) in files:
             if source_files.compute_checksum(file, algorithm, progress.add) != checksum:
@@ -272,7 +285,8 @@ class _OvfSource(_FolderSource):
         return {file.name for file, _ in files}
 
     def _open_disk(self, drive: Drive) -> SourceDisk:
-        file, named = self._find(drive.volume), self._package.files[drive.volume]
+        file = self._find(drive.volume)
+        named = self._package.files[drive.volume]
         if named.size not in (0, file.size):
             raise SourceError(
                 f"{file.name}: has {file.size} bytes, and the descriptor says {named.size} (copy it again)"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.sandbox import copy_group
 from kvmha.actions.sandbox.copy_group import TRY, CopyGroup
 from kvmha.actions.sandbox.copy_watch import CopyWatch
@@ -9,7 +11,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -22,9 +23,14 @@ if TYPE_CHECKING:
 def plan_copy(guest: ImportedGuest, planned: GuestChange, xml: str, files: Mapping[str, bytes]) -> GuestCopy:
     """Return the copy of a guest with this definition, UEFI variables and TPM."""
     disks = Backup(
-        id="", guest=guest.name, uuid=planned.definition.uuid, at=0.0, is_frozen=True, checkpoint="",
+        id="",
+        guest=guest.name,
+        uuid=planned.definition.uuid,
+        at=0.0,
+        is_frozen=True,
+        checkpoint="",
         disks={disk.target: disk.size for disk in guest.disks},
-    )  # fmt: skip
+    )
     probe = planned.guest.service.probe if planned.guest.service else ""
     return copy_group.plan_copy(guest.name, TRY, disks, xml, files, probe, has_agent=False)
 
@@ -42,7 +48,8 @@ def boot_copy(guest: ImportedGuest, copy: GuestCopy, limit_s: float) -> ProofRec
         with CopyGroup(host, [copy], check) as group:
             labels = (nbdkit.SOCKET_LABEL, nbdkit.FILE_LABEL) if group.has_labels else None
             for disk in guest.disks:
-                access, socket = group.keep(guest.reach(disk, write=False)), copy.sockets[disk.target]
+                access = group.keep(guest.reach(disk, write=False))
+                socket = copy.sockets[disk.target]
                 checks.append(
                     group.keep(qemu_nbd.serve_scratch(host, access, socket, owner=group.owner, labels=labels))
                 )

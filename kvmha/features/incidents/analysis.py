@@ -5,6 +5,8 @@ All times are seconds since the epoch, on the clock of the node that has read th
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.downtime import outage_history
 from kvmha.cluster.downtime.drill_records import BEGINS, Recovery
 from kvmha.features.incidents.store import IncidentMoment
@@ -15,7 +17,6 @@ from kvmha.policy.timing import exact_time
 from kvmha.record import Record
 from kvmha.tools.systemd import cluster_log
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
@@ -106,10 +107,12 @@ def find_faults(evidence: Evidence) -> tuple[Fault, ...]:
 
 def find_loss(entries: Iterable[ClusterEvent], node: str, until: float) -> float | None:
     """Return since when a node was lost at a time; None if it was not. Several daemons tell of one loss."""
-    lost_at, last = None, float("-inf")
+    lost_at = None
+    last = float("-inf")
     for entry in (each for each in entries if each.subject == node and each.at <= until):
         if entry.kind == cluster_log.RETURNED:
-            lost_at, last = None, float("-inf")
+            lost_at = None
+            last = float("-inf")
         elif entry.kind == cluster_log.LOST:
             lost_at = entry.at if entry.at - last > outage_history.NEW_LOSS_S else lost_at
             last = entry.at
@@ -168,13 +171,15 @@ def find_recoveries(evidence: Evidence, faults: Sequence[Fault]) -> tuple[Recove
         if is_down or max(outages) > 0:
             recoveries.append(
                 Recovery(
-                    name=resource.name, node=" ".join(running), limit_s=resource.limit_s,
+                    name=resource.name,
+                    node=" ".join(running),
+                    limit_s=resource.limit_s,
                     started=None if is_down else round(max(outages), 1),
                     expected_s=predicted.get(resource.name)
                     if causes[0].node
                     else _predict_restart(evidence.before, before),
                 )
-            )  # fmt: skip
+            )
     return tuple(recoveries)
 
 
@@ -265,7 +270,8 @@ def _without_repetitions(entries: Iterable[ClusterEvent]) -> Iterator[ClusterEve
 
 def find_quorum_waits(evidence: Evidence, faults: Sequence[Fault]) -> list[tuple[float, float | None]]:
     """Return from when until when the nodes that went on had no quorum; None where they have none yet."""
-    failed, since = {fault.node for fault in faults}, min((fault.at for fault in faults), default=float("inf"))
+    failed = {fault.node for fault in faults}
+    since = min((fault.at for fault in faults), default=float("inf"))
     waits: list[tuple[float, float | None]] = []
     for entry in (each for each in evidence.entries if each.at >= since and each.node not in failed):
         is_waiting = bool(waits) and waits[-1][1] is None
@@ -433,7 +439,8 @@ def find_savings(evidence: Evidence, phases: Mapping[str, float], recoveries: Se
 
 def _describe_saving(failure: ClusterEvent) -> str:
     """Return what would have kept a failure short; empty where nothing is known."""
-    name, seconds = failure.subject, failure.interval_ms / 1000
+    name = failure.subject
+    seconds = failure.interval_ms / 1000
     if failure.operation in MIGRATIONS:
         remedy = "migration.given_up: stay in cluster.yaml, or on-fail=block for its migrate_to"
         return f"{name} was restarted because its migration failed; it would have kept running with {remedy}"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.html import charts, html_page
 from kvmha.cluster.html.html_page import BADGES, make_details, make_paragraph, make_points, make_table, make_tiles
 from kvmha.policy.formats import format_seconds
 from kvmha.tools.xml_text import escape
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 

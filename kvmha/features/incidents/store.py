@@ -6,6 +6,7 @@ The coordinator writes a report and gives it to all nodes that are online, so th
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime.drill_records import Recovery
 from kvmha.errors import UserError
@@ -14,7 +15,6 @@ from kvmha.record import MESSAGE_AS_SAID, Record, plain
 from kvmha.remedy import advise
 from kvmha.stored_json import WrongJson, from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 FOLDERS = ("/var/lib/kvmha/incidents", "/run/kvmha/incidents")
 """The second one is in memory: it is used where nothing can be written to the first, as on a full disk."""
 
-RECORD, PAGE = ".json", ".html"
+RECORD = ".json"
+PAGE = ".html"
 
 MAX_REPORTS = 200
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.actions.status.cluster_status import gather_status
@@ -28,7 +29,6 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.systemd import cluster_log
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -176,11 +176,15 @@ def _write_report(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
     alert.send(
         host,
         Alert(
-            kind="incident", subject=incident.subjects[0], sentence=with_remedy(drill + incident.title, where),
-            facts={"report": path}, report=page.render_text(incident), page=page.render_html(incident),
+            kind="incident",
+            subject=incident.subjects[0],
+            sentence=with_remedy(drill + incident.title, where),
+            facts={"report": path},
+            report=page.render_text(incident),
+            page=page.render_html(incident),
         ),
         seconds=ALERT_TIMEOUT_S,
-    )  # fmt: skip
+    )
     share_reports(host, status)
     return incident
 
@@ -207,15 +211,23 @@ def make_incident(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
     absences = analysis.find_absences(trouble, evidence.entries)
     at = min([first.at, *(fault.at for fault in faults), *(absence.lost_at for absence in absences)])
     return Incident(
-        id=_make_id(at, subjects[0]), at=at, until=until, node=access.here, cluster=now.cluster,
-        title=analysis.make_title(trouble, recoveries, absences), subjects=subjects,
+        id=_make_id(at, subjects[0]),
+        at=at,
+        until=until,
+        node=access.here,
+        cluster=now.cluster,
+        title=analysis.make_title(trouble, recoveries, absences),
+        subjects=subjects,
         drill=analysis.find_drill(log.lines, at, first.at),
-        moments=analysis.find_moments(evidence, faults), recoveries=recoveries, phases=phases,
-        savings=analysis.find_savings(evidence, phases, recoveries), level=protection_status.level,
+        moments=analysis.find_moments(evidence, faults),
+        recoveries=recoveries,
+        phases=phases,
+        savings=analysis.find_savings(evidence, phases, recoveries),
+        level=protection_status.level,
         points=tuple(point for point in protection_status.points if point.level != WELL),
         notes=(*(f"{node}: {text}" for node, text in log.problems.items()), *([problem] if problem else [])),
         holders=(access.here,),
-    )  # fmt: skip
+    )
 
 
 def _list_members(status: ClusterStatus) -> tuple[str, ...]:

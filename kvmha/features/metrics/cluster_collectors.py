@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.features.metrics.samples import Samples
 from kvmha.host import CommandFailed
 from kvmha.nodes import own_name
@@ -13,7 +15,6 @@ from kvmha.tools.drbd import statistics
 from kvmha.tools.fencing import sbd
 from kvmha.tools.pacemaker import cib, crm_mon, crm_mon_report
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -40,7 +41,9 @@ class StatusQuery:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._version, self._xml, self._kept_until = "", "", 0.0
+        self._version = ""
+        self._xml = ""
+        self._kept_until = 0.0
 
     def query(self) -> str:
         """Return the answer of crm_mon. Raises CommandError."""
@@ -49,7 +52,8 @@ class StatusQuery:
         if not version or version != self._version or self._host.now() > self._kept_until:
             self._version = ""
             self._xml = crm_mon.query_xml(self._host, timeout=TIMEOUT_S)
-            self._version, self._kept_until = version, self._host.now() + KEPT_S
+            self._version = version
+            self._kept_until = self._host.now() + KEPT_S
         return self._xml
 
 
@@ -87,8 +91,15 @@ def add_report(report: Report, samples: Samples) -> None:
     for row in report.resources:
         for flag, holds in row.flags.items():
             labels = (
-                row.agent, row.clone, row.group, str(row.is_managed).lower(), row.node, row.name, row.role.lower(), flag
-            )  # fmt: skip
+                row.agent,
+                row.clone,
+                row.group,
+                str(row.is_managed).lower(),
+                row.node,
+                row.name,
+                row.role.lower(),
+                flag,
+            )
             # The stopped instances of a clone have the same labels, and one that is blocked has to show.
             resources[labels] = holds or resources.get(labels, False)
     for row_labels, holds in resources.items():
@@ -111,9 +122,13 @@ def add_constraints(configuration: Cib, samples: Samples) -> None:
         if location.node and score is not None:
             value = float(score) if abs(score) < INFINITY else float("inf") if score > 0 else float("-inf")
             samples.add(
-                "ha_cluster_pacemaker_location_constraints", value, location.id, location.node, location.resource,
+                "ha_cluster_pacemaker_location_constraints",
+                value,
+                location.id,
+                location.node,
+                location.resource,
                 location.role.lower(),
-            )  # fmt: skip
+            )
 
 
 def collect_corosync(host: Host, samples: Samples) -> None:
@@ -128,9 +143,11 @@ def add_votes(votes: Votes, samples: Samples) -> None:
     prefix = "ha_cluster_corosync_"
     samples.add(f"{prefix}quorate", votes.is_quorate)
     for kind, number in (
-        ("expected_votes", votes.expected), ("highest_expected", votes.highest_expected),
-        ("total_votes", votes.total), ("quorum", votes.quorum),
-    ):  # fmt: skip
+        ("expected_votes", votes.expected),
+        ("highest_expected", votes.highest_expected),
+        ("total_votes", votes.total),
+        ("quorum", votes.quorum),
+    ):
         samples.add(f"{prefix}quorum_votes", number, kind)
     for member in votes.members:
         samples.add(f"{prefix}member_votes", member.votes, member.id, member.name, str(member.is_local).lower())

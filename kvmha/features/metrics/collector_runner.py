@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import functools
 import sys
+from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.cluster.description import site_yaml
@@ -22,7 +23,6 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.tools.libvirt import LibvirtError, import_binding
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -36,12 +36,15 @@ COLLECTOR_LIMIT_S = 3.0
 
 def make_collectors(host: Host, libvirt: str = "auto") -> dict[str, Collector]:
     """Return all collectors by the names that they have in the table; ``libvirt`` is the value of --libvirt."""
-    history, of_libvirt = HistoryCollector(), LibvirtCollector()
+    history = HistoryCollector()
+    of_libvirt = LibvirtCollector()
     # Two collectors need it, and starting crm_mon costs more than most of them do.
     pacemaker = SharedAnswer(host, cluster_collectors.StatusQuery(host).query)
     by_choice: dict[str, Collector] = {
-        "auto": of_libvirt.collect_unless_served, "yes": of_libvirt.collect, "no": lambda _host, _samples: None
-    }  # fmt: skip
+        "auto": of_libvirt.collect_unless_served,
+        "yes": of_libvirt.collect,
+        "no": lambda _host, _samples: None,
+    }
     try:
         # On a busy node this takes longer than a collector has.
         import_binding()
@@ -82,7 +85,8 @@ class CollectorRunner:
         answers = self._host.call_in_parallel(calls, what="the collectors", timeout=self._limit_s)
         for name, answer in zip(names, answers):
             if isinstance(answer, BaseException):
-                error, seconds = f"no answer within {self._limit_s:g} s", self._limit_s
+                error = f"no answer within {self._limit_s:g} s"
+                seconds = self._limit_s
             else:
                 collected, error, seconds = answer
                 samples.extend(collected)
@@ -93,7 +97,9 @@ class CollectorRunner:
 
     def _collect(self, name: str) -> tuple[Samples, str, float]:
         """Return what a collector has found until its end or its error, the error, and the seconds that it took."""
-        samples, begun, error = Samples(), self._host.now(), ""
+        samples = Samples()
+        begun = self._host.now()
+        error = ""
         if name in self._busy:
             return samples, "still no answer to the previous query", 0.0
         self._busy.add(name)

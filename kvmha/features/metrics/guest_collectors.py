@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store, outage_history
 from kvmha.host import CommandError
@@ -15,7 +16,6 @@ from kvmha.tools.libvirt import STATES, LibvirtSilent
 from kvmha.tools.libvirt.statistics import StatisticsReader
 from kvmha.tools.linux import proc_net
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -37,12 +37,18 @@ OTHER_EXPORTER = 9177
 SEARCH_INTERVAL_S = 60.0
 """Seconds between two searches for such an exporter: the kernel goes through its whole table of connections."""
 
-NO_MIGRATIONS, NO_OUTAGES = MigrationTotals(), make_histogram(OUTAGE_BOUNDS_S)
+NO_MIGRATIONS = MigrationTotals()
+NO_OUTAGES = make_histogram(OUTAGE_BOUNDS_S)
 
 UNITS = {
-    "bytes": "bytes_total", "requests": "requests_total", "time": "time_seconds_total", "packets": "packets_total",
-    "errors": "errors_total", "drops": "drops_total", "capacity": "capacity_bytes",
-}  # fmt: skip
+    "bytes": "bytes_total",
+    "requests": "requests_total",
+    "time": "time_seconds_total",
+    "packets": "packets_total",
+    "errors": "errors_total",
+    "drops": "drops_total",
+    "capacity": "capacity_bytes",
+}
 """How the names of metrics end, by the last word of libvirt's values."""
 
 
@@ -55,7 +61,8 @@ class LibvirtCollector:
 
     def __init__(self) -> None:
         self._question = threading.Lock()
-        self._is_served, self._next_search = False, 0.0
+        self._is_served = False
+        self._next_search = 0.0
 
     def collect_unless_served(self, host: Host, samples: Samples) -> None:
         """Add it, unless another exporter on this node serves it."""
@@ -154,7 +161,8 @@ class HistoryCollector:
         paths = [outage_history.STORE, *map(drill_store.file_path, drill_store.list_ids(host))]
         drills = tuple((path, host.changed_at(path)) for path in paths if host.exists(path))
         if drills != self._drills:
-            self._outages, self._drills = outage_history.read_local_outages(host), drills
+            self._outages = outage_history.read_local_outages(host)
+            self._drills = drills
         return self._outages
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.actions.status.cluster_status import SchedulerAnswers, gather_status
 from kvmha.cluster.state import cluster_source
@@ -26,7 +27,6 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -39,10 +39,10 @@ if TYPE_CHECKING:
 LEVELS = {WELL: 0, REDUCED: 1, BAD: 2, UNKNOWN: 3}
 
 
-RENEW_S, KEPT_S = 115.0, 180.0
-"""Seconds after which a status is gathered again behind a scrape, and after which a scrape waits for that, although
-Pacemaker tells nothing new: it does not know of a quorum device that no longer votes, nor of files that are gone.
-"""
+# Seconds after which a status is gathered again behind a scrape, and after which a scrape waits for that, although
+# Pacemaker tells nothing new: it does not know of a quorum device that no longer votes, nor of files that are gone.
+RENEW_S = 115.0
+KEPT_S = 180.0
 
 RENEW_DELAY_S = 2.0
 """Seconds from a scrape to that gathering, which would slow down the other collectors."""
@@ -78,7 +78,8 @@ class ProtectionCollector:
 
     def collect(self, host: Host, samples: Samples) -> None:
         """Add the status of the cluster, and its constraints. Raises CommandError, UserError."""
-        pacemaker, last = self._query_pacemaker(), self._last
+        pacemaker = self._query_pacemaker()
+        last = self._last
         is_changed = last is None or (pacemaker, _list_domains(host)) != (last.pacemaker, last.domains)
         if last is None or is_changed or host.now() - last.at > KEPT_S:
             with self._gathering:
@@ -105,7 +106,9 @@ class ProtectionCollector:
                 self._last = None
 
     def _gather(self, host: Host, pacemaker: str) -> GatheredStatus:
-        at, domains, samples = host.now(), _list_domains(host), Samples()
+        at = host.now()
+        domains = _list_domains(host)
+        samples = Samples()
         snapshot, status = gather_status(host, answers=self._answers, crm_mon_xml=pacemaker)
         add_constraints(cib.parse(self._answers.cib, cluster_source.LIVE), samples)
         add_status(snapshot, status, samples)
@@ -185,13 +188,14 @@ def add_backups(snapshot: ClusterSnapshot, samples: Samples, *, now: float) -> N
             samples.add("kvmha_backup_proof_age_seconds", now - state.proof.at, state.guest)
             if state.proof.has_passed or state.proof.has_failed:
                 samples.add("kvmha_backup_proof_passed", state.proof.has_passed, state.guest)
-    for place in backup_upkeep.judge_repositories(snapshot.backups, now=now) if snapshot.backups else ():
-        samples.add("kvmha_backup_verified_age_seconds", place.verified_age_s, place.name)
-        samples.add("kvmha_backup_verify_overdue", place.is_verify_overdue, place.name)
-        samples.add("kvmha_backup_damaged", bool(place.damage), place.name)
-        if place.name == backup_upkeep.OFFSITE:
-            samples.add("kvmha_backup_copied_age_seconds", place.copied_age_s, place.name)
-            samples.add("kvmha_backup_copy_overdue", place.is_copy_overdue, place.name)
+    if snapshot.backups:
+        for place in backup_upkeep.judge_repositories(snapshot.backups, now=now):
+            samples.add("kvmha_backup_verified_age_seconds", place.verified_age_s, place.name)
+            samples.add("kvmha_backup_verify_overdue", place.is_verify_overdue, place.name)
+            samples.add("kvmha_backup_damaged", bool(place.damage), place.name)
+            if place.name == backup_upkeep.OFFSITE:
+                samples.add("kvmha_backup_copied_age_seconds", place.copied_age_s, place.name)
+                samples.add("kvmha_backup_copy_overdue", place.is_copy_overdue, place.name)
 
 
 def add_pools(status: ProtectionStatus, samples: Samples, *, now: float) -> None:

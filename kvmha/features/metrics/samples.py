@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
 from kvmha.features.metrics.table import BY_NAME, COUNTER, HISTOGRAM
 from kvmha.policy.histogram import Histogram
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from typing import Any, Union
@@ -49,7 +50,8 @@ class TextRenderer:
 
     def render(self, samples: Samples) -> str:
         """Return the text for Prometheus, with the metrics in the table's order."""
-        last, self._last = self._last, {}
+        last = self._last
+        self._last = {}
         for name in BY_NAME:
             values = samples.values.get(name)
             if values:

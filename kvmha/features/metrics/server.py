@@ -7,6 +7,7 @@ import socket
 import socketserver
 import sys
 from http.server import BaseHTTPRequestHandler
+from typing import TYPE_CHECKING
 
 from kvmha.actions.status.status_page import render_page
 from kvmha.errors import UserError
@@ -16,7 +17,6 @@ from kvmha.host import CommandError
 from kvmha.nodes import find_own_section
 from kvmha.tools.corosync import corosync_conf
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
@@ -63,7 +63,8 @@ def parse_address(text: str) -> tuple[str, int]:
 
     The address is empty where none is given.
     """
-    address, port = text, str(PORT)
+    address = text
+    port = str(PORT)
     if text.startswith("[") or text.count(":") == 1:
         address, colon, given = text.rpartition(":") if not text.endswith("]") else (text, "", "")
         port = given if colon else port
@@ -121,10 +122,14 @@ class _Handler(BaseHTTPRequestHandler):
         try:
             text = make()
         except (CommandError, UserError) as error:
-            code, text, content_type = 503, f"{error}\n", TEXT
+            code = 503
+            text = f"{error}\n"
+            content_type = TEXT
         except Exception as error:  # a mistake of ours: an empty answer would tell nobody
             print(f"kvmha: metrics: {path}: {type(error).__name__}: {error}", file=sys.stderr, flush=True)
-            code, text, content_type = 500, "internal error (journalctl -u kvmha-exporter has the details)\n", TEXT
+            code = 500
+            text = "internal error (journalctl -u kvmha-exporter has the details)\n"
+            content_type = TEXT
         self._answer(code, text, content_type)
 
     def _answer(self, code: int, text: str, content_type: str) -> None:

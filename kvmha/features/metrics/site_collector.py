@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.status import second_site
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.metrics.samples import Samples
     from kvmha.host import Host

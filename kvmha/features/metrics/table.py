@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
-GAUGE, COUNTER, HISTOGRAM = "gauge", "counter", "histogram"
+GAUGE = "gauge"
+COUNTER = "counter"
+HISTOGRAM = "histogram"
 
 
 class Metric(Record):
@@ -43,11 +45,14 @@ def _metrics(collector: str, prefix: str, rows: dict[str, tuple[str, str]]) -> t
     """
     return tuple(
         Metric(
-            name=prefix + name, collector=collector, labels=tuple(labels.split()), text=text,
+            name=prefix + name,
+            collector=collector,
+            labels=tuple(labels.split()),
+            text=text,
             kind=COUNTER if name.endswith("_total") else GAUGE,
         )
         for name, (labels, text) in rows.items()
-    )  # fmt: skip
+    )
 
 
 PACEMAKER = (*_metrics("pacemaker", "ha_cluster_pacemaker_", {
@@ -102,7 +107,9 @@ UPS = _metrics("ups", "kvmha_ups_", {
     "runtime_seconds": ("ups", "How long the battery would last, if the UPS reports that"),
 })  # fmt: skip
 
-_DISK, _INTERFACE, _GUEST = "domain uuid target_device", "domain uuid target_device", "domain uuid"
+_DISK = "domain uuid target_device"
+_INTERFACE = "domain uuid target_device"
+_GUEST = "domain uuid"
 
 LIBVIRT = _metrics("libvirt", "libvirt_", {
     "up": ("", "1 if libvirt answers"),

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools import nut
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.metrics.samples import Samples
     from kvmha.host import Host

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import json
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster.state import update_record
@@ -33,7 +34,6 @@ from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status, own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -46,8 +46,10 @@ if TYPE_CHECKING:
 PROPERTY = "kvmha-balance"
 """The property with the earlier moves, and the id of its block."""
 
-GLANCE_S, SAMPLE_S, SAMPLES = 5.0, 60.0, 15
-"""Seconds of the first measurement; and of each of those that follow if it shows a shortage, and their number."""
+# Seconds of the first measurement; and of each of those that follow if it shows a shortage, and their number.
+GLANCE_S = 5.0
+SAMPLE_S = 60.0
+SAMPLES = 15
 
 IDLE_TIMEOUT_S = 30.0
 """Seconds in which the cluster ends what is under way, such as the start of an address that follows a guest."""
@@ -60,7 +62,9 @@ class Balance:
     """One run of the command, and what came of it."""
 
     def __init__(self, host: Host, reporter: Reporter, *, is_dry_run: bool) -> None:
-        self.host, self.reporter, self.is_dry_run = host, reporter, is_dry_run
+        self.host = host
+        self.reporter = reporter
+        self.is_dry_run = is_dry_run
         self.moves: list[tuple[Move, MigrationResult | None]] = []
         self.stays: list[tuple[Move, str]] = []
         self.loads: Mapping[str, NodeLoad] = {}
@@ -141,11 +145,14 @@ class Balance:
         self.host.sleep(seconds if guests else 0.0)
         after = {guest.name: _read_counters(guest) for guest in guests}
         loads = {}
-        for node in nodes if guests else ():
-            with contextlib.suppress(LibvirtError):
-                # A node without guests is reached as a migration would reach it.
-                load = _sum_load((by_node[node] or guests)[0].libvirt(node).count_cpus(), by_node[node], before, after)
-                loads.update({node: load} if load else {})
+        if guests:
+            for node in nodes:
+                with contextlib.suppress(LibvirtError):
+                    # A node without guests is reached as a migration would reach it.
+                    load = _sum_load(
+                        (by_node[node] or guests)[0].libvirt(node).count_cpus(), by_node[node], before, after
+                    )
+                    loads.update({node: load} if load else {})
         self.loads = loads
         waits = (f"{node} {loads[node].wait_percent:.0f} %" if node in loads else f"{node} not known" for node in nodes)
         self.reporter.progress(f"guests wait for processors: {', '.join(waits)}")
@@ -170,12 +177,15 @@ class Balance:
         context = self._query_cluster()
         nodes = _list_online(context)
         answers = zip(nodes, run_parallel(*(partial(query_readiness, context.access, node) for node in nodes)))
-        _refuse([
-            f"{node}: {answer.why} (check that root can log in there by ssh)"
-            if answer.why
-            else f"{answer.drill} is run from {node}"
-            for node, answer in answers if answer.why or answer.drill
-        ])  # fmt: skip
+        _refuse(
+            [
+                f"{node}: {answer.why} (check that root can log in there by ssh)"
+                if answer.why
+                else f"{answer.drill} is run from {node}"
+                for node, answer in answers
+                if answer.why or answer.drill
+            ]
+        )
         return context
 
 
@@ -190,7 +200,8 @@ def _list_online(context: MigrationContext) -> list[str]:
 
 def cluster_errors(context: MigrationContext) -> list[str]:
     """Return what, in the configuration and the status of a cluster, forbids all moves. Raises UserError."""
-    nodes, update = context.status.nodes, update_record.read(context.cib)
+    nodes = context.status.nodes
+    update = update_record.read(context.cib)
     errors = [] if context.status.is_quorate else ["the cluster has no quorum"]
     if cib.is_true(context.cib.properties.get("maintenance-mode", "")):
         errors.append("the cluster is in maintenance")
@@ -243,8 +254,10 @@ def plan_live_migration(
     others = {other.name for node in context.nodes for other in context.guests_on(node)}
     errors = [*plan.refusals, *(reason.said for reason in plan.preflight.reasons if reason.code == BACKUP)]
     errors += [f"the cluster would also {act}" for act in plan.view.placing.also if act.split()[-1] in others]
-    errors += ["it cannot migrate live"] * plan.is_cold
-    errors += ["cannot predict what the scheduler would do"] * (plan.view.placing.asked is None)
+    if plan.is_cold:
+        errors.append("it cannot migrate live")
+    if plan.view.placing.asked is None:
+        errors.append("cannot predict what the scheduler would do")
     if errors:
         raise UserError(join("; ", errors))
     prediction = predict_planned(context, guest, plan, measures=True)
@@ -268,12 +281,14 @@ def _sum_load(
     before: Mapping[str, PerformanceCounters | None],
     after: Mapping[str, PerformanceCounters | None],
 ) -> NodeLoad | None:
-    wanted, waiting = {}, 0.0
+    wanted = {}
+    waiting = 0.0
     for guest in guests:
         last = after[guest.name]
         sample = measure_performance(before[guest.name], last)
         if last is None or sample is None or sample.delay_percent is None:
             return None
         waited = sample.delay_percent / 100 * last.cpus
-        wanted[guest.name], waiting = sample.cpu_percent / 100 + waited, waiting + waited
+        wanted[guest.name] = sample.cpu_percent / 100 + waited
+        waiting = waiting + waited
     return NodeLoad(cpus=cpus, wanted=wanted, waiting=waiting)

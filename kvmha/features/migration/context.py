@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_config.blocked_guest import find_source
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -20,7 +22,6 @@ from kvmha.tools.linux import proc_stat
 from kvmha.tools.pacemaker import cib, crm_mon, guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

@@ -9,6 +9,7 @@ when the cluster starts it, or by the next command, from the state file that is 
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import guest_watch
 from kvmha.errors import UserError
@@ -23,7 +24,6 @@ from kvmha.tools.linux import stat
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import move_constraint
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -93,7 +93,8 @@ class DiskCopy:
         disk_copy = cls(
             context, guest, state.target, DiskCopyPlan(files=(), reasons=()), report=report, source=state.source
         )
-        disk_copy._created_paths, disk_copy._new_names = list(state.copies), dict(state.names)
+        disk_copy._created_paths = list(state.copies)
+        disk_copy._new_names = dict(state.names)
         disk_copy._is_recovery = True
         return disk_copy
 
@@ -158,10 +159,12 @@ class DiskCopy:
         cib.apply_edit(
             self.host, lambda root: move_constraint.hold(root, self.guest.name, self.source, until=int(expires_at))
         )
-        self._held_until, self._extended_at = expires_at, self.host.now()
+        self._held_until = expires_at
+        self._extended_at = self.host.now()
 
     def _wait_for_stop(self) -> None:
-        name, timeout = self.guest.name, self._timeout_s("stop")
+        name = self.guest.name
+        timeout = self._timeout_s("stop")
         guest_watch.wait_until_stopped(self.host, name, timeout=timeout, on_poll=lambda _seen: self._extend_hold())
         if not self._is_guest_stopped():
             raise DiskCopyError(f"{name}: the cluster has not stopped it, so its disks are not copied")
@@ -180,7 +183,8 @@ class DiskCopy:
     def _copy_file(self, file: DiskFile) -> None:
         # It was looked at while the guest ran, and may have grown since.
         file = file.replace(size=stat.query(self.host, file.path).size)
-        self._copied_bytes, self._progress_at = 0, self.host.now()
+        self._copied_bytes = 0
+        self._progress_at = self.host.now()
         self.report(f"{file.path}: copying, {format_bytes(file.allocated)} of {format_bytes(file.size)} in use")
         fd = self.host.open_to_read(file.path)
         try:
@@ -194,7 +198,8 @@ class DiskCopy:
             )
         finally:
             self.host.close(fd)
-        self._copied_bytes, self._progress_at = 0, self.host.now()
+        self._copied_bytes = 0
+        self._progress_at = self.host.now()
         digest = self._target_libvirt.digest_file(
             file.path, on_progress=self._note_progress, watch=lambda: self._check_progress(file, "compared")
         )
@@ -210,7 +215,8 @@ class DiskCopy:
         """Note how much of a file is copied; called from the thread that sends."""
         if self._is_stopped:
             raise CopyCancelled
-        self._copied_bytes, self._progress_at = copied_bytes, self.host.now()
+        self._copied_bytes = copied_bytes
+        self._progress_at = self.host.now()
 
     def _check_progress(self, file: DiskFile, step: str) -> None:
         now = self.host.now()

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import storage_report
 from kvmha.actions.replication.storage_report import StorageCheck
 from kvmha.tools.block import fio
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

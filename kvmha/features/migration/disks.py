@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, decision_journal
 from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
@@ -24,7 +25,6 @@ from kvmha.tools.linux import stat
 from kvmha.tools.pacemaker.cib import disk_records
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping
 
@@ -100,7 +100,9 @@ def _local_disks(host: Host, xml: str) -> Collection[Disk]:
 
 
 def _gather_file(context: MigrationContext, disk: Disk) -> DiskFile:
-    host, path, is_read_only = context.host, disk.path, not disk.is_written
+    host = context.host
+    path = disk.path
+    is_read_only = not disk.is_written
     try:
         kind = host.kind(path)
         if kind != "file":
@@ -233,17 +235,18 @@ def _query_drbd(context: MigrationContext, devices: list[str], target: str) -> t
     numbers = {path: _device_number(context.host, path) for path in devices}
     minors = {minor: path for path, (major, minor) in numbers.items() if major == DRBD_MAJOR}
     guest_disks: list[DrbdDisk] = []
-    for replica in drbd.replicas(context.host) if minors else ():
-        for minor in set(replica.minors) & set(minors):
-            peers = [peer for peer in replica.peers if peer.name == target or len(replica.peers) == 1]
-            if context.here == target:
-                disks = tuple(volume.disk for volume in replica.volumes)
-                is_connected = any(peer.connection == "Connected" for peer in replica.peers)
-            else:
-                disks = tuple(volume.disk for peer in peers for volume in peer.volumes)
-                is_connected = any(peer.connection == "Connected" for peer in peers)
-            worst = next((disk for disk in disks if disk != "UpToDate"), "UpToDate" if disks else "unknown")
-            guest_disks.append(DrbdDisk(name=minors[minor], is_connected=is_connected, disk_there=worst))
+    if minors:
+        for replica in drbd.replicas(context.host):
+            for minor in set(replica.minors) & set(minors):
+                peers = [peer for peer in replica.peers if peer.name == target or len(replica.peers) == 1]
+                if context.here == target:
+                    disks = tuple(volume.disk for volume in replica.volumes)
+                    is_connected = any(peer.connection == "Connected" for peer in replica.peers)
+                else:
+                    disks = tuple(volume.disk for peer in peers for volume in peer.volumes)
+                    is_connected = any(peer.connection == "Connected" for peer in peers)
+                worst = next((disk for disk in disks if disk != "UpToDate"), "UpToDate" if disks else "unknown")
+                guest_disks.append(DrbdDisk(name=minors[minor], is_connected=is_connected, disk_there=worst))
     return tuple(guest_disks)
 
 

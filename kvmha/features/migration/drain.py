@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha import decision_journal, running_command
 from kvmha.actions.command_frame.frame import operate
@@ -29,7 +30,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_resource
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
     from typing import Any
@@ -80,9 +80,14 @@ class DrainResult(Record):
 
 @contextlib.contextmanager
 def claim_node(
-    host: Host, node: str, say: Callable[[str], None], *, is_forced: bool = False, waits: bool = False,
+    host: Host,
+    node: str,
+    say: Callable[[str], None],
+    *,
+    is_forced: bool = False,
+    waits: bool = False,
     is_dry_run: bool = False,
-) -> Iterator[tuple[MigrationContext, Operation]]:  # fmt: skip
+) -> Iterator[tuple[MigrationContext, Operation]]:
     """Give the cluster to a drain, with no other migration under way and the node's guests claimed. Raises UserError.
 
     A forced drain waits for other migrations, and claims no guest: its standby takes them away in any case.
@@ -205,7 +210,8 @@ def _plan_guest(
     huge_pages_mib = views[-1].guest.huge_pages_mib if views else {}
     candidates: list[DrainTarget] = []
     for view in views:
-        preflight, seconds = judge_migration(view), drain_plan.COLD_S
+        preflight = judge_migration(view)
+        seconds = drain_plan.COLD_S
         if preflight.verdict == migration_devices.LIVE:
             prediction = predict_for_guest(
                 guest,
@@ -214,7 +220,8 @@ def _plan_guest(
                 measures=measures and not candidates,
                 target=view.target if is_recorded else "",
             )
-            predictions[guest.name, view.target], seconds = prediction, prediction.seconds
+            predictions[guest.name, view.target] = prediction
+            seconds = prediction.seconds
         candidates.append(DrainTarget(preflight=preflight, seconds=seconds))
     priority = guest.resource.meta.get("priority", "0")
     return DrainGuest(
@@ -264,16 +271,18 @@ def data_loss_errors(context: MigrationContext, node: str) -> list[str]:
 
     Of those that this node has DRBD itself tells, of the others their promotion scores.
     """
-    errors, local_resources = [], set()
-    for replica in drbd.replicas(context.host) if context.host.exists(drbd.LOADED) else ():
-        local_resources.add(replica.resource)
-        elsewhere = [peer for peer in replica.peers if peer.name != node]
-        if context.here == node:
-            is_safe = any(peer.is_up_to_date for peer in replica.peers)
-        else:
-            is_safe = replica.is_up_to_date or any(peer.is_up_to_date for peer in elsewhere)
-        if not is_safe:
-            errors.append(f"DRBD resource {replica.resource} would be left without an UpToDate replica")
+    errors = []
+    local_resources = set()
+    if context.host.exists(drbd.LOADED):
+        for replica in drbd.replicas(context.host):
+            local_resources.add(replica.resource)
+            elsewhere = [peer for peer in replica.peers if peer.name != node]
+            if context.here == node:
+                is_safe = any(peer.is_up_to_date for peer in replica.peers)
+            else:
+                is_safe = replica.is_up_to_date or any(peer.is_up_to_date for peer in elsewhere)
+            if not is_safe:
+                errors.append(f"DRBD resource {replica.resource} would be left without an UpToDate replica")
     current = {
         state.name: disks.up_to_date_resources(state.attributes) for state in context.status.nodes if state.is_online
     }

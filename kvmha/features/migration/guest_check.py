@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import CommandError
 from kvmha.policy import guest_performance
 from kvmha.policy.service_check import is_address, select_probes
@@ -10,7 +12,6 @@ from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import service_probe
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
     from kvmha.features.migration.pacemaker_move import PacemakerMove
@@ -64,7 +65,8 @@ def compare_performance(
 
 def check_guest(context: MigrationContext, move: PacemakerMove) -> tuple[CheckResult, ...]:
     """Return the results of all checks that are possible from this node."""
-    guest, libvirt = move.guest, move.guest.libvirt(move.target)
+    guest = move.guest
+    libvirt = move.guest.libvirt(move.target)
     results = []
     try:
         domain = libvirt.domain(guest.identity)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import decision_journal
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.errors import UserError
@@ -16,7 +18,6 @@ from kvmha.policy import migration_devices, migration_preflight
 from kvmha.record import Record
 from kvmha.remedy import join
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
     from kvmha.features.migration.guest_check import CheckResult
@@ -85,9 +86,10 @@ def plan_migration(
         *(reason.said for reason in preflight.reasons if reason.code == migration_preflight.RETURNS),
         *placement_check.move_refusals(context, guest.name, view.target, is_forced=is_forced),
     )
-    for refusal in refusals if is_forced else ():
-        message = f"migrate {guest.name} {view.target} --override, against {refusal}"
-        decision_journal.log_warning(message, guests=(guest.name,), target=view.target)
+    if is_forced:
+        for refusal in refusals:
+            message = f"migrate {guest.name} {view.target} --override, against {refusal}"
+            decision_journal.log_warning(message, guests=(guest.name,), target=view.target)
     return PlannedMigration(
         view=view,
         preflight=preflight,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.features.migration.prediction import predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight, record_preflight
@@ -10,7 +12,6 @@ from kvmha.policy.migration_preflight import judge_migration
 from kvmha.tools.domain import devices as domain_devices
 from kvmha.tools.domain import parse_identity
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
     from kvmha.host import Host

@@ -6,6 +6,8 @@ is under way it stays: without it Pacemaker would stop a guest that is half over
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -16,15 +18,18 @@ from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib, crm_resource, rest
 from kvmha.tools.pacemaker.cib import disk_records, move_constraint, node_status, stale_history
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
     from kvmha.tools.libvirt import Libvirt, Progress
     from kvmha.tools.pacemaker.cib import Element
 
-WAITING, MOVING, MOVED, STAYED, RESTARTED, NOWHERE, LATE = (
-    "waiting", "moving", "moved", "stayed", "restarted", "nowhere", "late"
-)  # fmt: skip
+WAITING = "waiting"
+MOVING = "moving"
+MOVED = "moved"
+STAYED = "stayed"
+RESTARTED = "restarted"
+NOWHERE = "nowhere"
+LATE = "late"
 FINAL_STATES = (MOVED, STAYED, RESTARTED, NOWHERE, LATE)
 
 ABORTED = "aborted by the operator"
@@ -155,8 +160,9 @@ class PacemakerMove:
 
     def _order_move(self, root: Element) -> None:
         add_move_constraint(root, self.context, self.guest, self.target, is_cold=self.is_cold)
-        for key in (self.guest.identity.uuid, self.guest.identity.name) if self.has_copied_disks else ():
-            disk_records.add_node(root, key, self.target)
+        if self.has_copied_disks:
+            for key in (self.guest.identity.uuid, self.guest.identity.name):
+                disk_records.add_node(root, key, self.target)
 
     @property
     def keeps_running_on_failure(self) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import migration_prediction
@@ -12,7 +14,6 @@ from kvmha.tools.corosync import detour
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import cards, network_path
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource
     from kvmha.host import Host

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import decision_journal
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state import cluster
@@ -14,7 +16,6 @@ from kvmha.policy.placement import admission
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import move_constraint, simulated_events
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
     from kvmha.policy.placement import PlacementCluster

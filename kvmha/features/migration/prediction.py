@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import decision_journal
 from kvmha.host import CommandError
 from kvmha.policy import migration_prediction
@@ -9,7 +11,6 @@ from kvmha.policy.timing import DEFAULT_BANDWIDTH_MIB_S
 from kvmha.resources.virtual_domain import migration_history, migration_parameters
 from kvmha.resources.virtual_domain.migration_history import touched_memory_mib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.cluster.state import node_bridges, node_report
@@ -36,7 +37,6 @@ from kvmha.tools.libvirt import LibvirtError, MigrationBlockers, hook
 from kvmha.tools.linux import meminfo
 from kvmha.tools.pacemaker.cib import node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import TypeVar
@@ -74,9 +74,12 @@ def choose_target(
     best = min(
         candidates,
         key=lambda each: (
-            rank(each[1].verdict), bool(each[1].touched), -(each[0].there.free_mib or 0.0), each[0].target
+            rank(each[1].verdict),
+            bool(each[1].touched),
+            -(each[0].there.free_mib or 0.0),
+            each[0].target,
         ),
-    )  # fmt: skip
+    )
     if not context.is_dry_run:
         record_preflight(context.host, *best, [candidate[1] for candidate in candidates if candidate is not best])
     return best
@@ -256,7 +259,8 @@ def _gather_libvirt(context: MigrationContext, guest: GuestResource, node: str, 
 
 def _find_obstacles(guest: GuestResource, target: str, xml: str) -> tuple[str, ...]:
     """Return the objects that the target's libvirt lacks, and the ports and devices that its guests have taken."""
-    libvirt, xml = guest.libvirt(target), xml or "<domain/>"
+    libvirt = guest.libvirt(target)
+    xml = xml or "<domain/>"
     # Networks have a reason of their own.
     needs = parse_start_needs(xml).replace(networks=())
     missing = (

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import math
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state.cluster_source import BOOT_WAIT_FILE, QUERY_TIMEOUT_S
 from kvmha.errors import UserError
@@ -20,7 +21,6 @@ from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_cpgtool
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -65,7 +65,8 @@ def follows_shutdown(host: Host) -> bool:
 def _wait(host: Host, nodes: ClusterNodes, unseen: set[str], report: Callable[[str], None]) -> str:
     """Wait, and return why that has ended. The time runs only while Pacemaker could do anything."""
     deadline: float | None = None
-    mounted_at, reported = host.now(), ""
+    mounted_at = host.now()
+    reported = ""
     for _ in host.poll(math.inf, POLL_S):
         if host.exists(END_FILE):
             return "the wait is ended"

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import failures
@@ -31,7 +32,6 @@ from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, stonith_admin
 from kvmha.tools.pacemaker.cib import guest_order
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Sequence
 
@@ -74,7 +74,10 @@ class ColdStart:
     """One run of the command. Methods raise UserError and CommandError."""
 
     def __init__(self, host: Host, *, timeout: float, is_dry_run: bool, report: Callable[[str], None]) -> None:
-        self._host, self._timeout, self._is_dry_run, self._report = host, timeout, is_dry_run, report
+        self._host = host
+        self._timeout = timeout
+        self._is_dry_run = is_dry_run
+        self._report = report
         self._nodes = ClusterNodes(host)
         self._access = NodeAccess(host, self._nodes.here)
         if not is_dry_run:
@@ -189,10 +192,17 @@ class ColdStart:
             self._wait_idle()
             self._end_hold()
             result = StartResult()
-        losses = lone_replicas.promote_all(
-            self._access, named, accepts_loss=accepts_loss, is_dry_run=self._is_dry_run,
-            report=self._report,
-        ) if self._query_status() is not None else ()  # fmt: skip
+        losses = (
+            lone_replicas.promote_all(
+                self._access,
+                named,
+                accepts_loss=accepts_loss,
+                is_dry_run=self._is_dry_run,
+                report=self._report,
+            )
+            if self._query_status() is not None
+            else ()
+        )
         stopped = result.stopped if self._is_dry_run else self._start_guests()
         if stopped:
             self._report_standby()
@@ -200,10 +210,11 @@ class ColdStart:
 
     def _report_standby(self) -> None:
         status = self._query_status()
-        for node in status.nodes if status is not None else ():
-            if node.is_online and node.is_standby:
-                remedy = advise(f"kvmha undrain {node.name}", "lets guests start there")
-                self._report(with_remedy(f"{node.name}: is in standby", remedy))
+        if status is not None:
+            for node in status.nodes:
+                if node.is_online and node.is_standby:
+                    remedy = advise(f"kvmha undrain {node.name}", "lets guests start there")
+                    self._report(with_remedy(f"{node.name}: is in standby", remedy))
 
     # ------------------------------------------------------------------- nodes
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.host import CommandError
 from kvmha.nodes.members import query_members
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.nodes.access import NodeAccess
 
@@ -23,7 +23,8 @@ class JoiningNodes:
     """The other members, as one node that shuts down knows them. Each is told once for each time that it joins."""
 
     def __init__(self, access: NodeAccess, request: shutdown.ShutdownRequest) -> None:
-        self._access, self._request = access, request.replace(drains=False, ends_standby=False)
+        self._access = access
+        self._request = request.replace(drains=False, ends_standby=False)
         self._told: set[str] = set()
         self._calls: dict[str, int] = {}
         self._tried_at: dict[str, float] = {}

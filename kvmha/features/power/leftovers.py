@@ -5,6 +5,8 @@ Invariant: nothing is removed that a living service still needs, and nothing is 
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.features.power import shutdown
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.host import CommandError
@@ -15,7 +17,6 @@ from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -45,7 +46,8 @@ def end_leftovers(host: Host, say: Callable[[str], None]) -> None:
 
 
 def _remove(host: Host, root: Element, status: ClusterStatus) -> list[str]:
-    done, here = [], own_name(host, (node.name for node in status.nodes))
+    done = []
+    here = own_name(host, (node.name for node in status.nodes))
     if shutdown_hold.list_held(root) and not _has_owner(host, root, status):
         shutdown_hold.release(root)
         done.append("no node is shutting down any more, so the guests may start again")

@@ -5,6 +5,8 @@ Invariant: no loss is accepted unasked. Also after a shutdown, the dead node may
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.replication import stopped_replica
 from kvmha.cluster.state.cluster_source import gather_live_snapshot
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
@@ -14,7 +16,6 @@ from kvmha.resources.drbd import cluster_nodes, local_replica, peer_data_store
 from kvmha.tools.drbd.commands import DEFAULT_CONFIGURATION
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -57,14 +58,19 @@ def describe_left_equal(disk: str, dead: Sequence[str]) -> str:
 
 
 def promote_all(
-    access: NodeAccess, dead: Sequence[str], *, accepts_loss: bool, is_dry_run: bool,
+    access: NodeAccess,
+    dead: Sequence[str],
+    *,
+    accepts_loss: bool,
+    is_dry_run: bool,
     report: Callable[[str], None],
-) -> tuple[str, ...]:  # fmt: skip
+) -> tuple[str, ...]:
     """Say what each disk may lose, promote it where that is allowed, and return those sentences.
 
     Raises UserError, CommandError.
     """
-    snapshot, quoted = gather_live_snapshot(access.host), []
+    snapshot = gather_live_snapshot(access.host)
+    quoted = []
     for disk in sorted({replica.disk for replica in snapshot.replicas}):
         holders = _list_holders(snapshot, disk)
         if not holders and is_dry_run and not access.host.exists(peer_data_store.path(disk)):

@@ -8,6 +8,8 @@ Invariant: a controller is killed only on the last member, where nobody fences i
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.host import SIGKILL
 from kvmha.remedy import advise
@@ -15,7 +17,6 @@ from kvmha.tools.linux import processes
 from kvmha.tools.pacemaker import crmadmin
 from kvmha.tools.pacemaker.cib import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

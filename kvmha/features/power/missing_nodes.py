@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts import facts_from_files, fence_levels
 from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, read_text_file
@@ -16,7 +18,6 @@ from kvmha.tools.fencing.fence_agent import STATUS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts.records import FenceDevice
     from kvmha.host import Host

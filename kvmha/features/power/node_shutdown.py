@@ -11,6 +11,7 @@ import contextlib
 import json
 import math
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 from kvmha.errors import UserError
@@ -34,7 +35,6 @@ from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Sequence
 
@@ -58,30 +58,47 @@ class NodeShutdown:
     """The shutdown of this node."""
 
     def __init__(self, host: Host, request: shutdown.ShutdownRequest, say: Callable[[str], None]) -> None:
-        self._host, self._request, self._say = host, request, say
+        self._host = host
+        self._request = request
+        self._say = say
         self._access = NodeAccess(host, is_shared=False)
-        self._here, self._began_at = self._access.here, host.now()
+        self._here = self._access.here
+        self._began_at = host.now()
         self._ups, self._is_primary = nut.read_monitored(host)
-        self._empty_at, self._reviewed_at = math.inf, -math.inf
+        self._empty_at = math.inf
+        self._reviewed_at = -math.inf
         self._reboots = False
         """By the UPS's last answer, the mains are back and it will not cycle: a node that went off would stay off."""
         self._live: cib.Cib | None = None
-        self._is_whole, self._is_quorate = not request.drains, False
+        self._is_whole = not request.drains
+        self._is_quorate = False
         self._held: dict[str, str] = {}
         self._has_held = False
         self._leaving: Sequence[str] | None = None
         """The guests that a drain has left on this node; None while they may still migrate."""
-        self._is_marked, self._joining = False, JoiningNodes(self._access, request)
-        self._other_work, self._stops = OtherWork(host, say), ResourceStops(host, self._here, say)
+        self._is_marked = False
+        self._joining = JoiningNodes(self._access, request)
+        self._other_work = OtherWork(host, say)
+        self._stops = ResourceStops(host, self._here, say)
 
     def run(self) -> None:
         """Shut down, and switch the node off. Raises CommandError only if systemd refuses that."""
         steps = (
-            self._announce, self._end_other_work, self._read_cluster, self._decide_again,
-            self._hold_guests, self._wait_for_other_work, self._drain, self._stop_guests, self._stop_roles,
-            self._wait_for_replicas, self._stop_others, self._stop_pacemaker, self._wait_for_packages,
+            self._announce,
+            self._end_other_work,
+            self._read_cluster,
+            self._decide_again,
+            self._hold_guests,
+            self._wait_for_other_work,
+            self._drain,
+            self._stop_guests,
+            self._stop_roles,
+            self._wait_for_replicas,
+            self._stop_others,
+            self._stop_pacemaker,
+            self._wait_for_packages,
             self._wait_for_nodes,
-        )  # fmt: skip
+        )
         for step in steps:
             try:
                 step()
@@ -93,7 +110,8 @@ class NodeShutdown:
 
     def _poll(self, limit_s: float, *, spare: float = 1.0, least_s: float = LEAST_S) -> Iterator[None]:
         """Yield until the limit, or until no more is left of the battery than this share of the nodes' reserve."""
-        host, least_until = self._host, self._host.now() + least_s
+        host = self._host
+        least_until = self._host.now() + least_s
         for _ in host.poll(limit_s, INTERVAL_S):
             self._review()
             yield
@@ -102,7 +120,8 @@ class NodeShutdown:
 
     def _review(self) -> None:
         """Read the battery, write again what may be lost or about to end, and tell the nodes that have joined."""
-        host, request = self._host, self._request
+        host = self._host
+        request = self._request
         if host.now() - self._reviewed_at < REVIEW_S:
             return
         state = self._query_ups()
@@ -177,11 +196,14 @@ class NodeShutdown:
         if self._request.is_ups and self._is_whole and self._is_quorate and not self._request.others:
             request = shutdown.plan_shutdown(self._host, self._request).request
             if request.drains:
-                self._request, self._is_whole, self._is_marked = request, False, False
+                self._request = request
+                self._is_whole = False
+                self._is_marked = False
 
     def _drain(self) -> None:
         """Move the guests away for as long as the battery leaves them the time to shut down instead."""
-        host, pid = self._host, 0
+        host = self._host
+        pid = 0
         if self._is_whole or self._live is None:
             return
         self._say("only this node's UPS fails: its guests move to other nodes")
@@ -230,7 +252,8 @@ class NodeShutdown:
             ups_drain.mark_standby(root, self._here, now=now, is_on=self._leaving is not None)
 
     def _stop_guests(self) -> None:
-        host, live = self._host, self._live
+        host = self._host
+        live = self._live
         if live is None:
             return
         status = shutdown.query_status(host) or shutdown.query_status(host)
@@ -241,7 +264,9 @@ class NodeShutdown:
             self._leaving = [name for wave in every for name in wave.guests]
             self._hold({})
         running = {resource.name for resource in status.resources if resource.nodes} if status else None
-        waves, began_at, told = shutdown.plan_waves(live, running) if self._is_whole else every, host.now(), None
+        waves = shutdown.plan_waves(live, running) if self._is_whole else every
+        began_at = host.now()
+        told = None
         self._stops.expect()
         for _ in self._poll(sum(wave.seconds for wave in every) + STEP_LIMIT_S, spare=0.75):
             if self._empty_at < math.inf:
@@ -272,13 +297,14 @@ class NodeShutdown:
         """Demote what a guest's stop or an ended command has left promoted here, and wait until the peers have."""
         host = self._host
         promoted: list[str] = []
-        for _ in self._poll(SHORT_LIMIT_S, spare=0.6) if host.exists(drbd.LOADED) else ():
-            for resource in held_mark.list_marked(host):
-                HeldRole(host, resource, timeout=QUERY_TIMEOUT_S).release(wait=0.0)
-            replicas = drbd.replicas(host)
-            promoted = [each.resource for each in replicas if PRIMARY in (each.role, *(p.role for p in each.peers))]
-            if not promoted:
-                return
+        if host.exists(drbd.LOADED):
+            for _ in self._poll(SHORT_LIMIT_S, spare=0.6):
+                for resource in held_mark.list_marked(host):
+                    HeldRole(host, resource, timeout=QUERY_TIMEOUT_S).release(wait=0.0)
+                replicas = drbd.replicas(host)
+                promoted = [each.resource for each in replicas if PRIMARY in (each.role, *(p.role for p in each.peers))]
+                if not promoted:
+                    return
         if promoted:
             self._say(f"DRBD {', '.join(promoted)}: not demoted in time")
 
@@ -328,7 +354,8 @@ class NodeShutdown:
             self._leaving = ()
             self._review_now()
         # From here on nothing is written.
-        self._held, self._is_quorate = {}, False
+        self._held = {}
+        self._is_quorate = False
         self._say("stopping Pacemaker")
         host.run("systemctl", "stop", "--no-block", "pacemaker", timeout=QUERY_TIMEOUT_S)
         # A cluster that waits for a fencing lets no node leave.

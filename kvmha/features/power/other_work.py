@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import claims
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.host import SIGTERM
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -23,7 +23,8 @@ class OtherWork:
     """The other work of this node."""
 
     def __init__(self, host: Host, say: Callable[[str], None]) -> None:
-        self._host, self._say = host, say
+        self._host = host
+        self._say = say
         self._pids: list[int] = []
         self._claimants: set[int] = set()
         self._abort = 0

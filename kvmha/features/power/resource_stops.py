@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_data.running_guest import RunningGuest
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.errors import UserError
@@ -12,7 +14,6 @@ from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
@@ -33,10 +34,13 @@ class ResourceStops:
     """The stops of one shutdown, as this node sees them."""
 
     def __init__(self, host: Host, here: str, say: Callable[[str], None]) -> None:
-        self._host, self._here, self._say = host, here, say
+        self._host = host
+        self._here = here
+        self._say = say
         self.live: cib.Cib | None = None
         """The configuration, once it has been read."""
-        self.is_stalled, self._busy_at = False, host.now()
+        self.is_stalled = False
+        self._busy_at = host.now()
         self._cut: set[str] = set()
         self._agents: dict[str, int] = {}
 
@@ -59,13 +63,15 @@ class ResourceStops:
 
     def list_active(self, groups: Sequence[Collection[str]], *, is_whole: bool, calls_agents: bool = True) -> list[str]:
         """Return what is active of these groups; of the first such group, stop here what the cluster does not stop."""
-        host, status = self._host, shutdown.query_status(self._host)
+        host = self._host
+        status = shutdown.query_status(self._host)
         if status is None:
             return ["what Pacemaker does not tell"] if is_active(host, "pacemaker") else []
         online = {node.name for node in status.nodes if node.is_online and (is_whole or node.name == self._here)}
         seen = [resource for resource in status.resources if online & set(resource.nodes) and _is_in_use(resource)]
         if any(resource.pending not in ("", "Monitoring") for resource in status.resources):
-            self._busy_at, self.is_stalled = host.now(), False
+            self._busy_at = host.now()
+            self.is_stalled = False
         self.is_stalled = self.is_stalled or host.now() - self._busy_at > STALL_S
         active = [[each for each in seen if each.name.partition(":")[0] in group] for group in groups]
         if not calls_agents:

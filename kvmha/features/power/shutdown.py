@@ -10,6 +10,7 @@ import contextlib
 import json
 import math
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.cluster_source import read_applied_description
@@ -27,7 +28,6 @@ from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from kvmha.tools.pacemaker.cib import guest_order, shutdown_hold, ups_drain
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
@@ -78,7 +78,8 @@ class ShutdownPlan(Record):
 
 def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> ShutdownPlan:
     """Return the plan, and change nothing. Raises UserError, unless upsmon asks, if a node would be left running."""
-    request, access = request or ShutdownRequest(), NodeAccess(host)
+    request = request or ShutdownRequest()
+    access = NodeAccess(host)
     # Asked twice: without an answer, a node that could be drained would stop the guests of all nodes.
     status = query_status(host) or query_status(host)
     live = None if status is None else query_configuration(host) or query_configuration(host)
@@ -89,7 +90,8 @@ def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> Shutdow
     if not request.is_ups:
         _refuse_unreachable(access, [name for name in online if name != access.here])
     description = read_applied_description(live)[0]
-    power, ups = description.power if description else None, nut.read_monitored(host)[0]
+    power = description.power if description else None
+    ups = nut.read_monitored(host)[0]
     state = nut.query_state(host, ups) if ups and not request.is_ups else None
     warning_s = float(power.warning_time) if power and power.warning_time else None
     request = request.replace(battery_s=warning_s if request.is_ups else None)
@@ -98,23 +100,34 @@ def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> Shutdow
         by_node = description.ups_by_node
         states = {name: nut.query_state(host, name) for name in set(by_node.values()) - {by_node.get(access.here)}}
         if can_drain(access.here, by_node, states, online):
-            nodes, request = (access.here,), request.replace(drains=True, ends_standby=access.here in usable)
+            nodes = (access.here,)
+            request = request.replace(drains=True, ends_standby=access.here in usable)
     running = [resource for resource in status.resources if set(resource.nodes) & set(nodes) & set(online)]
     waves = plan_waves(live, {resource.name for resource in running})
     unmanaged = [resource.name for resource in running if resource.agent in GUEST_AGENTS and not resource.is_managed]
-    notes = [f"{', '.join(unmanaged)}: not managed; is shut down too, and starts only once it is managed again"] * bool(
-        unmanaged
+    notes = (
+        [f"{', '.join(unmanaged)}: not managed; is shut down too, and starts only once it is managed again"]
+        if unmanaged
+        else []
     )
-    notes += ["no quorum: each node stops its own guests"] * (not status.is_quorate)
+    if not status.is_quorate:
+        notes.append("no quorum: each node stops its own guests")
     return ShutdownPlan(
-        cluster=_read_cluster_name(access), nodes=nodes, waves=waves, ups=ups, notes=tuple(notes),
-        seconds=predict_seconds(waves), warning_s=(state and state.warning_s) or warning_s, request=request,
-    )  # fmt: skip
+        cluster=_read_cluster_name(access),
+        nodes=nodes,
+        waves=waves,
+        ups=ups,
+        notes=tuple(notes),
+        seconds=predict_seconds(waves),
+        warning_s=(state and state.warning_s) or warning_s,
+        request=request,
+    )
 
 
 def _plan_without_cluster(access: NodeAccess, request: ShutdownRequest) -> ShutdownPlan:
     """Return the plan for a node on which Pacemaker has stopped, perhaps in a shutdown that was killed."""
-    host, name = access.host, _read_cluster_name(access)
+    host = access.host
+    name = _read_cluster_name(access)
     if not request.is_ups and not host.exists(MARK):
         raise UserError(f"{crm_mon.NO_CLUSTER} (run it as root on a node where the cluster runs)")
     nodes = (access.here,) if request.is_ups else read_node_names(host)
@@ -163,7 +176,8 @@ def start_shutdown(host: Host, plan: ShutdownPlan) -> None:
 
 def tell_others(access: NodeAccess, request: ShutdownRequest) -> dict[str, int]:
     """Start the service on the other nodes, and wait for none, as one may be dead; return the processes by node."""
-    argv, nodes = service_argv(request.replace(others=())), sorted(set(request.others) - {access.here})
+    argv = service_argv(request.replace(others=()))
+    nodes = sorted(set(request.others) - {access.here})
     return {node: access.host.start(*access.argv(node, *argv), log="/dev/null") for node in nodes}
 
 
@@ -171,9 +185,10 @@ def service_argv(request: ShutdownRequest) -> tuple[str, ...]:
     """Return the command that starts a node's service unless it runs."""
     leave = " ".join(crm_attribute.Attribute.named(ATTRIBUTE).write_argv(""))
     settings = (
-        "--description=Shut this node down with its cluster", "--property=Restart=on-abnormal",
+        "--description=Shut this node down with its cluster",
+        "--property=Restart=on-abnormal",
         f"--property=ExecStopPost=-/usr/bin/timeout 5 {leave}",
-    )  # fmt: skip
+    )
     command = ("kvmha", "cluster", "shutdown", "--at-node", json.dumps(plain(request)))
     script = f'"$@" 2> /dev/null || systemctl --quiet is-active {UNIT}.service || "$@"'
     return ("sh", "-c", script, "sh", *systemctl.transient_argv(UNIT, *settings, *command))
@@ -230,7 +245,8 @@ def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
     """
     if not host.exists(MARK):
         return
-    request, here = ShutdownRequest(), NodeAccess(host).here
+    request = ShutdownRequest()
+    here = NodeAccess(host).here
     with contextlib.suppress(UserError):
         request = parse_request(host.read(MARK))
     for _ in host.poll(math.inf, BOOT_INTERVAL_S):

@@ -6,6 +6,7 @@ That is no change of a guest: the revision stays, and a definition that cluster.
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import device_addresses, safety
 from kvmha.actions.command_frame import claims
@@ -18,7 +19,6 @@ from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import definition_changes
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -47,14 +47,20 @@ def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> b
             is_done = apply_when_quiet(host, functools.partial(_record, host, names))
     except HeldError:
         return False
-    for name in names if is_done else ():
-        say(f"{name}: its definition now has the addresses of its devices (such as PCI slots), so a restart keeps them")
+    if is_done:
+        for name in names:
+            say(
+                f"{name}: its definition now has the addresses of its devices (such as PCI slots), so a "
+                "restart keeps them"
+            )
     return is_done and len(names) == len(due)
 
 
 def _find_due(host: Host, root: Element, names: Iterable[str]) -> dict[str, tuple[str, str]]:
     """Return by guest the definitions that would gain addresses, each with what the guest runs with."""
-    live, stored, due = cib.read_records(root), read_definitions(root), {}
+    live = cib.read_records(root)
+    stored = read_definitions(root)
+    due = {}
     for resource in filter(None, map(live.resource, names)):
         kept = stored.get(resource.params.get("domain", ""))
         if kept is not None and not addresses.is_complete(kept.xml):

@@ -5,6 +5,8 @@ Invariant: only a guest that was never handed over is resumed, and only while it
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.ocf import state_file
 from kvmha.policy import guest_state
 from kvmha.storage import full_storage
@@ -12,7 +14,6 @@ from kvmha.storage.disks import find_written_disks
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 

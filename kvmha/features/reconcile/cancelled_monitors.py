@@ -8,12 +8,13 @@ Once the entry is cleared, the monitor is started. One that runs after all repea
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.ocf import state_file
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import stale_history
 from kvmha.tools.pacemaker.cib.node_status import PENDING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.guest_sizes import can_migrate
@@ -18,7 +20,6 @@ from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import rtnetlink, service_probe
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config import change, open_disks, resource_change
 from kvmha.actions.guest_config.guest_store import read_description
@@ -10,7 +11,6 @@ from kvmha.cluster.description import primary_role
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -23,10 +23,12 @@ def untie_closed_disks(context: MigrationContext, say: Callable[[str], None]) ->
     """Do that for the guests that run here or nowhere; tell whether nothing had to wait. Raises CommandError."""
     if not open_disks.read(context.document.records):
         return True
-    described, untied = read_description(context.host, context.document)[0], dict[str, list[str]]()
+    described = read_description(context.host, context.document)[0]
+    untied = dict[str, list[str]]()
     is_done = apply_when_quiet(context.host, functools.partial(_untie, context, described, untied))
-    for guest, disks in untied.items() if is_done else ():
-        say(f"{guest}: no longer depends on {', '.join(disks)}")
+    if is_done:
+        for guest, disks in untied.items():
+            say(f"{guest}: no longer depends on {', '.join(disks)}")
     return is_done
 
 
@@ -34,11 +36,14 @@ def _untie(
     context: MigrationContext, described: ClusterDescription | None, untied: dict[str, list[str]], root: Element
 ) -> None:
     untied.clear()
-    live, definitions = cib.read_records(root), change.read_definitions(root)
-    recorded, ties = open_disks.read(live), primary_role.list_ties(live)
+    live = cib.read_records(root)
+    definitions = change.read_definitions(root)
+    recorded = open_disks.read(live)
+    ties = primary_role.list_ties(live)
     open_disks.write(root, remove=recorded.difference(*ties.values()))
     for name in (name for name, disks in ties.items() if recorded.intersection(disks)):
-        seen, resource = context.status.resource(name), change.find_guest(live, name)
+        seen = context.status.resource(name)
+        resource = change.find_guest(live, name)
         if seen is None or seen.nodes not in ((), (context.here,)):
             continue
         if not consent.is_managed(context.document, context.status, name):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.actions.guest_config import lost_configurations, old_configurations
@@ -19,7 +20,6 @@ from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

@@ -6,6 +6,7 @@ A command that lives has a claim on its guest, and removes its constraints befor
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import claims
 from kvmha.actions.guest_config.blocked_guest import find_source
@@ -16,7 +17,6 @@ from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -31,7 +31,8 @@ IDLE_TIMEOUT_S = 60.0
 
 def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Remove those that this node is to remove; tell whether there were none at all. Raises CommandError, UserError."""
-    host, root = context.host, context.document.root
+    host = context.host
+    root = context.document.root
     ends = {name: move_constraint.find_end(root, name) for name in move_constraint.constrained_resources(root)}
     first = min((node.name for node in context.status.nodes if node.is_online and node.kind == "member"), default="")
     for name, end in ends.items():

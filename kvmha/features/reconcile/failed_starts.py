@@ -5,6 +5,8 @@ Invariant: that disturbs nothing that runs.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.command_frame import claims
 from kvmha.errors import UserError
 from kvmha.features.reconcile import causes
@@ -12,7 +14,6 @@ from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status, simulated_events, target_role
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts import Facts
     from kvmha.features.migration.context import MigrationContext

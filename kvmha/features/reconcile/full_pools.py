@@ -8,6 +8,8 @@ Invariant: only a guest with the mark of such a pause is resumed, and none of wh
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.actions.pools import absent_nodes, measurement
 from kvmha.actions.pools.live_pools import open_pools
@@ -20,7 +22,6 @@ from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -34,8 +35,9 @@ STATE_FILE = "thin-pools"
 
 PARTS = ("data", "metadata")
 
-SECOND_LOOK_S, OLD_S = 2.0, 120.0
-"""The wait for a second look, where the last one is older than that."""
+# The wait for a second look, where the last one is older than that.
+SECOND_LOOK_S = 2.0
+OLD_S = 120.0
 
 
 def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> bool:
@@ -77,14 +79,19 @@ def _read_state(guest: GuestResource) -> GuestState | None:
 
 
 def _resume(
-    context: MigrationContext, guest: GuestResource, spaces: Mapping[str, PoolSpace], say: Callable[[str], None],
+    context: MigrationContext,
+    guest: GuestResource,
+    spaces: Mapping[str, PoolSpace],
+    say: Callable[[str], None],
     errors: list[str],
-) -> bool:  # fmt: skip
+) -> bool:
     """Resume a marked guest if there is room, and tell whether it waits no more. It may be from another node."""
-    mark, state = _read_mark(guest), _read_state(guest)
+    mark = _read_mark(guest)
+    state = _read_state(guest)
     if not mark or state is None:
         return False
-    is_paused, space = (state.state, state.reason) == ("paused", "user"), spaces.get(mark["pool"])
+    is_paused = (state.state, state.reason) == ("paused", "user")
+    space = spaces.get(mark["pool"])
     if (
         is_paused
         and space
@@ -117,14 +124,19 @@ class _PoolGuard:
     """One look at a pool. A guest that libvirt does not pause holds up no other."""
 
     def __init__(self, context: MigrationContext, disks: list[PoolDisk], say: Callable[[str], None]) -> None:
-        self._context, self._host, self._disks, self._say = context, context.host, disks, say
+        self._context = context
+        self._host = context.host
+        self._disks = disks
+        self._say = say
         self._place = disks[0].place
         self.errors: list[str] = []
 
     def run(self, space: PoolSpace) -> bool:
         """Pause the pool's guests if it is about to fill; tell whether anything is new."""
-        host, place = self._host, self._place
-        last, is_tight = state_file.read(host, STATE_FILE, place), space.data.is_tight or space.metadata.is_tight
+        host = self._host
+        place = self._place
+        last = state_file.read(host, STATE_FILE, place)
+        is_tight = space.data.is_tight or space.metadata.is_tight
         if not is_tight and not last:
             return False
         if not is_tight:
@@ -174,7 +186,8 @@ class _PoolGuard:
         return True
 
     def _alert(self, problem: str, part: str) -> None:
-        name, here = self._disks[0].pool, self._context.here
+        name = self._disks[0].pool
+        here = self._context.here
         remedy = (pool_state.MORE_ROOM["drbd"] if part == "data" else pool_state.MORE_METADATA).format(
             place=self._place
         )

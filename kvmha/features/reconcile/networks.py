@@ -6,6 +6,7 @@ Invariant: a guest leaves only live, by a migration that kvmha balance would als
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha import alert, decision_journal
 from kvmha.actions.command_frame.frame import operate
@@ -27,7 +28,6 @@ from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
@@ -45,8 +45,9 @@ ALERTED = "watch-alerted-cuts"
 NOT_BEFORE = "/run/kvmha/watch-stays"
 """A folder with a file for each guest that could not leave: the time before which it is not tried again."""
 
-REFUSED_S, FAILED_S = 120.0, 3600.0
-"""Seconds until then, after a refusal and after a migration that was begun."""
+# Seconds until then, after a refusal and after a migration that was begun.
+REFUSED_S = 120.0
+FAILED_S = 3600.0
 
 
 def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
@@ -54,7 +55,8 @@ def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str
 
     Raises CommandError, OSError.
     """
-    host, here = context.host, context.here
+    host = context.host
+    here = context.here
     detached = put_ports_back(context, say)
     _compare_uplinks(context, _list_needed(context, facts))
     before = node_status.transient_attributes(context.document.root).get(here, {}).get(cut_networks.ATTRIBUTE, "")
@@ -128,16 +130,18 @@ def _list_usable(context: MigrationContext, facts: Facts, guest: str) -> list[st
 
 def _rank_nodes(context: MigrationContext, facts: Facts, root: Element) -> None:
     reports = cut_networks.parse_node_reports(node_status.transient_attributes(root))
-    status, avoided = context.refresh() if reports else context.status, {}
-    for guest in facts.guests if reports else ():
-        seen = status.resource(guest.id)
-        if (
-            seen is not None
-            and editor.find_element(root, guest.id) is not None
-            and consent.is_own(context.cib, guest.id)
-        ):
-            cut = cut_networks.find_cut_nodes(reports, _list_networks(guest))
-            avoided[guest.id] = cut_networks.find_avoided(cut, _list_usable(context, facts, guest.id), seen.nodes)
+    status = context.refresh() if reports else context.status
+    avoided = {}
+    if reports:
+        for guest in facts.guests:
+            seen = status.resource(guest.id)
+            if (
+                seen is not None
+                and editor.find_element(root, guest.id) is not None
+                and consent.is_own(context.cib, guest.id)
+            ):
+                cut = cut_networks.find_cut_nodes(reports, _list_networks(guest))
+                avoided[guest.id] = cut_networks.find_avoided(cut, _list_usable(context, facts, guest.id), seen.nodes)
     unmanaged = [guest.id for guest in facts.guests if not consent.is_managed(context.document, status, guest.id)]
     network_constraint.write(root, avoided, untouched=unmanaged)
 
@@ -147,7 +151,8 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
 
     Raises CommandError.
     """
-    host, report = context.host, facts.cut_networks.get(context.here)
+    host = context.host
+    report = facts.cut_networks.get(context.here)
     if report is None or host.wall_clock() - report.since < cut_networks.PATIENCE_S or balance.cluster_errors(context):
         return report is None
     detached = {cut_networks.name_ports(guest) for guest, error in put_ports_back(context, say).items() if error}
@@ -178,7 +183,8 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
 def _migrate(host: Host, name: str, targets: list[str], reason: str, say: Callable[[str], None]) -> None:
     """Migrate a guest to the first of these nodes that can take it live. Raises UserError if none can."""
     with operate(host, "cluster watch", name, kind=MIGRATE, details=reason, is_background=True) as operation:
-        context, refusals = MigrationContext(host), []
+        context = MigrationContext(host)
+        refusals = []
         guest = context.guest(name)
         for target in targets:
             try:

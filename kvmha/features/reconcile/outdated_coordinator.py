@@ -9,12 +9,12 @@ a command there succeeds, and the cluster never acts on it.
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

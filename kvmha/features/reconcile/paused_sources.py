@@ -8,6 +8,8 @@ Invariant: nothing is resumed or ended here. The cluster probes all nodes again,
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.pools import absent_nodes
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.resources.virtual_domain import started_domains
@@ -16,7 +18,6 @@ from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_data import removed_snapshots
 from kvmha.actions.pools import lone_replica, replica_bans
 from kvmha.actions.pools.live_pools import open_pools
@@ -12,7 +14,6 @@ from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -21,7 +22,8 @@ if TYPE_CHECKING:
 
 def outdate_absent_peers(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Let the disks of stopped guests outlast a reboot of this node; tell whether none is left to see to."""
-    host, errors = context.host, []
+    host = context.host
+    errors = []
     parted = lone_replica.list_parted(host, context.document.records)
     for name, peer in list(parted.items()):
         try:
@@ -39,14 +41,16 @@ def remove_snapshots(context: MigrationContext, say: Callable[[str], None]) -> b
     ids = removed_snapshots.read(context.document.records, context.here)
     if ids and not is_quiet(context.host):
         return False
-    for name in removed_snapshots.remove(context.host, context.here, ids) if ids else ():
-        say(f"snapshot {name} removed on {context.here} too")
+    if ids:
+        for name in removed_snapshots.remove(context.host, context.here, ids):
+            say(f"snapshot {name} removed on {context.here} too")
     return True
 
 
 def catch_up(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Do to this node's replicas what was done without it; tell whether nothing waits. Raises as ``repair_node``."""
-    live, node = context.document.records, context.status.node(context.here)
+    live = context.document.records
+    node = context.status.node(context.here)
     due = replica_bans.list_due(live, pool_disks.read(live).values())
     if not any(name == context.here for name, _words, _disk in due) or node is None:
         return True

@@ -8,6 +8,7 @@ orders that differ would wait for each other for ever.
 from __future__ import annotations
 
 from collections import Counter
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role
 from kvmha.ocf import state_file
@@ -15,7 +16,6 @@ from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.tools import drbd
 from kvmha.tools.drbd import resyncs
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

@@ -6,10 +6,10 @@ Never while this node sees a cause, and at once when that is over. If it sees no
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.ocf import state_file
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

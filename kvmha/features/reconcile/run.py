@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config import restart_maintenance
 from kvmha.actions.images import catch_up
@@ -48,7 +49,6 @@ from kvmha.tools.pacemaker import consent, lost_nodes, rest
 from kvmha.tools.pacemaker.cib import disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -56,9 +56,12 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Element
 
-SEEN, DONE, LOCK = "/run/kvmha/watch.seen", "/run/kvmha/watch.done", "/run/kvmha/watch.lock"
+SEEN = "/run/kvmha/watch.seen"
+DONE = "/run/kvmha/watch.done"
+LOCK = "/run/kvmha/watch.lock"
 
-HISTORY_WAIT_S, HISTORY_INTERVAL_S = 6.0, 3.0
+HISTORY_WAIT_S = 6.0
+HISTORY_INTERVAL_S = 3.0
 
 
 def remove_history_soon(host: Host) -> None:
@@ -187,12 +190,14 @@ def _record_disks(context: MigrationContext, facts: Facts, root: Element) -> Non
     if root.get("epoch") != context.document.root.get("epoch"):
         return
     for guest in facts.guests:
-        seen, own = context.status.resource(guest.id), facts.definitions_of(guest.resource).get(context.here)
+        seen = context.status.resource(guest.id)
+        own = facts.definitions_of(guest.resource).get(context.here)
         if own is None or own.missing or seen is None or seen.nodes != (context.here,) or seen.pending:
             continue
         if not consent.may_act(context.document, context.status, guest.id):
             continue
-        key, record = written_disks.find_key(facts, guest.resource), written_disks.find_record(facts, guest.resource)
+        key = written_disks.find_key(facts, guest.resource)
+        record = written_disks.find_record(facts, guest.resource)
         recorded = record.places if record is not None else {}
         places = facts.mounts.leave_out(guest.id, own.places)
         places = {path: recorded.get(path, place) for path, place in places.items() if place or path in recorded}

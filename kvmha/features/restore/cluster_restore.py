@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store.stored_guest import read_priority, sort_for_arrival
 from kvmha.actions.guest_config import guest_fields
 from kvmha.actions.guest_config.guest_store import GuestStore, query_cluster
@@ -20,7 +22,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker.cib import own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -33,7 +34,8 @@ if TYPE_CHECKING:
 ALL = "all"
 """What messages call the guests together."""
 
-FAILED, LEFT_OUT = "failed", "left out"
+FAILED = "failed"
+LEFT_OUT = "left out"
 
 
 class GuestOutcome(Record):
@@ -56,7 +58,9 @@ class ClusterRestore:
     """One run, before and after a person has confirmed it. Raises UserError if no guest can be restored."""
 
     def __init__(self, repository: StoredCluster, order: RestoreOrder, options: ChangeOptions) -> None:
-        self._repository, self._order, self._options = repository, order, options
+        self._repository = repository
+        self._order = order
+        self._options = options
         host = repository.host
         store = GuestStore(host, query_cluster(host), options)
         live = store.live.records
@@ -72,7 +76,8 @@ class ClusterRestore:
             )
         self.stopped = {each.guest for each in listed if each.state == STOPPED}
         self._settled: list[GuestOutcome] = []
-        self._described, site = storage.described, storage.described.site
+        self._described = storage.described
+        site = storage.described.site
         self._has_standby = bool(site and site.standby)
         self._other_site = (site.of or site.standby) if site else None
         readable = [stored for each in listed for stored in self._read(each)]
@@ -82,7 +87,8 @@ class ClusterRestore:
         """The guests that the cluster does not have yet, in the order in which they are restored."""
 
     def _read(self, listed: ListedGuest) -> Iterator[StoredGuest]:
-        name, backup = listed.guest, listed.backup
+        name = listed.guest
+        backup = listed.backup
         if backup is None and listed.backups:
             error = with_remedy(f"{name}: none of its backups is usable", "see " + advise(f"kvmha backup list {name}"))
             self._settled.append(GuestOutcome(guest=name, result=FAILED, error=error))
@@ -130,9 +136,14 @@ def describe_outcome(backup: Backup, restored: guest_restore.RestoredGuest) -> G
     """Return the outcome of a restore that has added its guest."""
     added = restored.addition
     return GuestOutcome(
-        guest=added.guest, result=added.result, backup=backup, node=added.node, disks=restored.disks,
-        error=added.error and f"{added.guest}: restored, and not running: {added.error}", notes=restored.notes,
-    )  # fmt: skip
+        guest=added.guest,
+        result=added.result,
+        backup=backup,
+        node=added.node,
+        disks=restored.disks,
+        error=added.error and f"{added.guest}: restored, and not running: {added.error}",
+        notes=restored.notes,
+    )
 
 
 def _fail(backup: Backup, error: Exception) -> GuestOutcome:

@@ -19,6 +19,7 @@ import math
 import os
 import queue
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, no_such
 from kvmha.features.restore import single_files
@@ -28,7 +29,6 @@ from kvmha.record import plain
 from kvmha.tools.guest_images import guestfs
 from kvmha.tools.linux import processes
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
     from typing import Any
@@ -45,12 +45,17 @@ MOST_ENTRIES = 1000
 
 
 def serve(
-    host: Host, restic: Restic, backup: Backup, device: str, lines: Iterable[bytes],
+    host: Host,
+    restic: Restic,
+    backup: Backup,
+    device: str,
+    lines: Iterable[bytes],
     send: Callable[[dict[str, Any]], None],
-) -> None:  # fmt: skip
+) -> None:
     """Answer requests until their lines end. Raises UserError, CommandError."""
     requests: queue.SimpleQueue[bytes] = queue.SimpleQueue()
-    is_left, is_over = threading.Event(), threading.Event()
+    is_left = threading.Event()
+    is_over = threading.Event()
 
     def read_requests() -> None:
         for line in lines:
@@ -100,8 +105,11 @@ class Session:
     def answer(self, line: bytes) -> dict[str, Any]:
         """Return the answer to a request. No error repeats the request, which may have a key."""
         calls: dict[str, Callable[..., dict[str, Any]]] = {
-            "mount": self.mount, "unlock": self.unlock, "list": self.list_path, "read": self.read,
-        }  # fmt: skip
+            "mount": self.mount,
+            "unlock": self.unlock,
+            "list": self.list_path,
+            "read": self.read,
+        }
         try:
             request = json.loads(line)
             with guestfs.own_errors():

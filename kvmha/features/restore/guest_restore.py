@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.actions.admission import definition
@@ -40,7 +41,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, site_records
 from kvmha.tools.qemu import qemu_nbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
@@ -58,9 +58,16 @@ WORK = "restore"
 RELATIONS = ("apart_from", "never_with")
 
 NOT_OF_A_COPY = (
-    "name", "priority", "prefers", "recovery_limit", "service", "options.service_probe", "options.monitor_scripts",
-    "after", *RELATIONS,
-)  # fmt: skip
+    "name",
+    "priority",
+    "prefers",
+    "recovery_limit",
+    "service",
+    "options.service_probe",
+    "options.monitor_scripts",
+    "after",
+    *RELATIONS,
+)
 """The fields that are about the service which the guest itself gives."""
 
 STILL_DESCRIBED = (
@@ -102,9 +109,15 @@ def parse_order(subject: str, arguments: Iterable[str], **more: object) -> Resto
 
 
 def restore_guest(
-    repository: StoredCluster, stored: StoredGuest, order: RestoreOrder, options: ChangeOptions, *,
-    others: Sequence[StoredGuest] = (), confirm: Callable[[], None] = lambda: None, say: Say = say_nothing,
-) -> RestoredGuest:  # fmt: skip
+    repository: StoredCluster,
+    stored: StoredGuest,
+    order: RestoreOrder,
+    options: ChangeOptions,
+    *,
+    others: Sequence[StoredGuest] = (),
+    confirm: Callable[[], None] = lambda: None,
+    say: Say = say_nothing,
+) -> RestoredGuest:
     """Restore a guest, or continue with that; ``others`` are all that are restored with it.
 
     ``confirm`` is called after all checks. Raises UserError if nothing was changed, CommandError.
@@ -121,7 +134,8 @@ class _NewGuest(PoolGuest):
     """A guest on new disks that keeps its identity, unless it gets a new name."""
 
     def __init__(self, operation: Operation, store: GuestStore, stored: StoredGuest, order: RestoreOrder) -> None:
-        self.stored, self.is_copy = stored, bool(order.new_name)
+        self.stored = stored
+        self.is_copy = bool(order.new_name)
         # What a second guest is told decides about its UUID.
         own = (*order.fields, *map(":".join, order.networks.items())) if self.is_copy else ()
         backup = stored.backup
@@ -143,7 +157,8 @@ class _NewGuest(PoolGuest):
 
     def find_restored(self, *, is_one_of_all: bool) -> Addition | None:
         """Return the guest if the cluster has it, and goes on from its backups. Raises UserError for another one."""
-        live, name = self.store.live, self.name
+        live = self.store.live
+        name = self.name
         resource = live.records.resource(name)
         if self.is_copy or resource is None:
             added = self.find_added()
@@ -186,9 +201,15 @@ class _Restore:
     def __init__(
         self, guest: _NewGuest, repository: StoredCluster, order: RestoreOrder, others: Sequence[StoredGuest], say: Say
     ) -> None:
-        self._guest, self._repository, self._order, self._say = guest, repository, order, say
-        self._host, self._restic, self._stored = guest.host, repository.restic, guest.stored
-        self._backup, self._options = guest.stored.backup, guest.options
+        self._guest = guest
+        self._repository = repository
+        self._order = order
+        self._say = say
+        self._host = guest.host
+        self._restic = repository.restic
+        self._stored = guest.stored
+        self._backup = guest.stored.backup
+        self._options = guest.options
         self._refuse_replica()
         self._refuse_unusable()
         orders = self._order_disks()
@@ -225,7 +246,9 @@ class _Restore:
             )
 
     def _refuse_unusable(self) -> None:
-        name, backup, encrypted = self._guest.name, self._backup, self._stored.encrypted
+        name = self._guest.name
+        backup = self._backup
+        encrypted = self._stored.encrypted
         if not backup.disks:
             raise UserError(f"{name}: backup {backup.id} has no disks (--as FOLDER writes its definition)")
         if encrypted and not self._stored.is_as_guest_sees:
@@ -238,22 +261,26 @@ class _Restore:
         self._restic.can_lock()
 
     def _order_disks(self) -> list[DiskOrder]:
-        backup, names = self._backup, self._guest.pools.names
+        backup = self._backup
+        names = self._guest.pools.names
         files = {} if backup.data else self._restic.list_files(backup.id)
         old_pools = {target: pool for target, pool in self._stored.pools.items() if pool in names}
         return [
             DiskOrder(
-                target=target, size=size, pool=self._order.pool or old_pools.get(target, ""),
+                target=target,
+                size=size,
+                pool=self._order.pool or old_pools.get(target, ""),
                 needed=backup.data.get(target, len(find_pieces(files, target)) * piece_size(size)),
             )
             for target, size in sorted(backup.disks.items())
-        ]  # fmt: skip
+        ]
 
     def _list_guests(self) -> set[str]:
         return {each.id for each in self._guest.store.live.records.primitives() if each.agent in GUEST_AGENTS}
 
     def _adapt(self, orders: Sequence[DiskOrder], others: Sequence[StoredGuest]) -> AdaptedGuest:
-        guest, stored = self._guest, self._stored
+        guest = self._guest
+        stored = self._stored
         storages = [guest.pools.storage(order.pool) for order in orders]
         in_use = change.read_definitions(guest.store.live.root).values()
         media = {disk.image.label for each in in_use for disk in parse_disks(each.xml) if disk.is_drive}
@@ -264,16 +291,21 @@ class _Restore:
         # The disks are final only once they are reserved.
         unknown = ElementTree.fromstring("<disk><driver/></disk>")
         return adapt_guest(
-            stored, disks=dict.fromkeys(self._backup.disks, unknown), networks=self._order.networks,
+            stored,
+            disks=dict.fromkeys(self._backup.disks, unknown),
+            networks=self._order.networks,
             is_trusted=is_trusted,
             nodes=[node for node in storages[0].nodes if all(node in storage.nodes for storage in storages)],
-            guests=self._list_guests(), coming=[other.backup.guest for other in others],
+            guests=self._list_guests(),
+            coming=[other.backup.guest for other in others],
             has_file=lambda name: self._host.exists(name) if name.startswith("/") else name in media,
-        )  # fmt: skip
+        )
 
     def _choose_fields(self, adapted: Sequence[str], others: Sequence[StoredGuest]) -> tuple[str, ...]:
         """Return the guest's fields. Of two guests that are kept apart, the second to be restored names the first."""
-        name, there, fields = self._guest.name, self._list_guests(), list(_without_places(adapted, RELATIONS))
+        name = self._guest.name
+        there = self._list_guests()
+        fields = list(_without_places(adapted, RELATIONS))
         for place in RELATIONS:
             named = _list_related(adapted, place)
             named += [other.backup.guest for other in others if name in _list_related(other.fields, place)]
@@ -284,18 +316,20 @@ class _Restore:
         is_cut_off = self._order.networks.get(ANY_NETWORK) == NO_NETWORK and not list_networks(self._machine)
         dropped = (
             *given,
-            *["service"] * is_cut_off,
-            *["name"] * self._guest.is_copy,
-            *["prefers"] * ("nodes" in given),
+            *(["service"] if is_cut_off else []),
+            *(["name"] if self._guest.is_copy else []),
+            *(["prefers"] if "nodes" in given else []),
         )
         return (*_without_places(fields, dropped), *self._order.fields)
 
     def _find_reason_to_stay_stopped(self) -> str:
-        name, origin = self._guest.name, self._backup.guest
+        name = self._guest.name
+        origin = self._backup.guest
         shared = [disk for disk in parse_disks(self._stored.definition) if disk.is_shareable and not disk.is_drive]
         if self._order.is_stopped:
             return ""
-        described, uuid = self._guest.pools.storage().described, parse_identity(self._stored.definition.encode()).uuid
+        described = self._guest.pools.storage().described
+        uuid = parse_identity(self._stored.definition.encode()).uuid
         if not self._guest.is_copy and (why := watch.find_reason_to_stay_stopped(self._host, described, name, uuid)):
             return why
         if self._guest.is_copy and origin in self._list_guests():

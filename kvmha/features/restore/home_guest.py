@@ -5,13 +5,13 @@ The standby has other bridges, has left out what belongs to a host, and on a sin
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.backup_store.stored_guest import StoredGuest
 
@@ -35,10 +35,12 @@ def merge_guest(at_home: StoredGuest, at_standby: StoredGuest) -> StoredGuest:
         "standby site"
     )
     return at_home.replace(
-        backup=at_standby.backup, definition=text.text, files=at_standby.files,
+        backup=at_standby.backup,
+        definition=text.text,
+        files=at_standby.files,
         is_as_guest_sees=at_standby.is_as_guest_sees,
         notes=(note, *at_home.notes, *(f"{target}: was added at the standby site" for target in added)),
-    )  # fmt: skip
+    )
 
 
 def _by_target(xml: str) -> dict[str, ElementTree.Element]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
+from typing import TYPE_CHECKING
 
 import yaml
 
@@ -13,7 +14,6 @@ from kvmha.features.restore.stored_cluster import find_stood_by
 from kvmha.policy.secret_names import HIDDEN
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -61,7 +61,8 @@ def format_for_new_cluster(stored: StoredGuest) -> str:
 
     The restore brings the guests, on disks of pools. Raises UserError.
     """
-    text, made_at = stored.description, time.strftime("%Y-%m-%d %H:%M", time.localtime(stored.backup.at))
+    text = stored.description
+    made_at = time.strftime("%Y-%m-%d %H:%M", time.localtime(stored.backup.at))
     notes = [f"From the backup of {stored.backup.guest} of {made_at}. Write the passwords in place of {HIDDEN}"]
     try:
         values = yaml_editor.read_values(text)

@@ -6,6 +6,7 @@ import errno
 import functools
 import os
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.stored_pieces import PieceReader, read_files, refuse_unreadable
 from kvmha.actions.command_frame.frame import operate
@@ -13,7 +14,6 @@ from kvmha.errors import UserError, cannot_write
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from typing import BinaryIO
@@ -39,8 +39,10 @@ def restore_to_folder(
 
     Whatever ends it before, the folder is removed. Raises UserError, CommandError.
     """
-    images, parent = tuple(f"{folder}/{target}.img" for target in targets), os.path.dirname(folder) or "."
-    details, remedy = f"{backup.id} to a folder", "remove its folder, and run it again"
+    images = tuple(f"{folder}/{target}.img" for target in targets)
+    parent = os.path.dirname(folder) or "."
+    details = f"{backup.id} to a folder"
+    remedy = "remove its folder, and run it again"
     with operate(host, "backup restore", details=details, remedy=remedy, is_dry_run=is_dry_run) as operation:
         operation.name_guests(backup.guest)
         if os.path.lexists(folder):

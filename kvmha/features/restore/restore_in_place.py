@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import repository, restore_checks, stored_disks
 from kvmha.actions.backup_store.stored_pieces import PieceReader, refuse_unreadable
 from kvmha.actions.command_frame.frame import operate
@@ -12,7 +14,6 @@ from kvmha.record import Record
 from kvmha.remedy import join
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -45,19 +46,27 @@ class RestoredDisks(Record):
 
 
 def restore_in_place(
-    host: Host, restic: Restic, backup: Backup, order: InPlaceOrder, confirm: Callable[[RestoredDisks], None], say: Say,
-    *, is_dry_run: bool,
-) -> RestoredDisks:  # fmt: skip
+    host: Host,
+    restic: Restic,
+    backup: Backup,
+    order: InPlaceOrder,
+    confirm: Callable[[RestoredDisks], None],
+    say: Say,
+    *,
+    is_dry_run: bool,
+) -> RestoredDisks:
     """Overwrite a guest's disks, once ``confirm`` has returned. Raises UserError, CommandError.
 
     With all disks of the backup go its UEFI variables and its TPM, which may hold the keys of those disks.
     """
-    guest, targets = backup.guest, stored_disks.choose_targets(backup, order.disks)
+    guest = backup.guest
+    targets = stored_disks.choose_targets(backup, order.disks)
     remedy = f"its disks may be half written, and the cluster keeps it stopped until they are restored: {order.command}"
     with operate(host, "backup restore", guest, details=backup.id, remedy=remedy, is_dry_run=is_dry_run) as operation:
         overwritten_disks.claim_disks(host, operation, guest)
         objections = tuple(f"{guest}: {text}" for text in _find_objections(host, restic, backup, targets))
-        disks, is_whole = _find_disks(host, backup, targets, order), len(targets) == len(backup.disks)
+        disks = _find_disks(host, backup, targets, order)
+        is_whole = len(targets) == len(backup.disks)
         if objections and not order.override:
             choices = "give --as FOLDER to write the disks to files, or --override to restore in place anyway"
             raise UserError(join("\n", (*objections, choices)))
@@ -66,9 +75,10 @@ def restore_in_place(
         secret = [each.target for each in disks if each.disk.image.encryption]
         refuse_unreadable(host, restic, backup, targets, secret)
         confirm(plan)
-        for target in targets if order.verify else ():
-            reader = PieceReader(host, restic, backup, target, is_secret=target in secret, say=say)
-            reader.read(lambda _data, _offset: None, "verifying")
+        if order.verify:
+            for target in targets:
+                reader = PieceReader(host, restic, backup, target, is_secret=target in secret, say=say)
+                reader.read(lambda _data, _offset: None, "verifying")
         # The question may have stood there for an hour, and virsh and older nodes know of no claim.
         if _find_disks(host, backup, targets, order) != disks:
             raise UserError(f"{guest}: not restored: its disks have changed in the meantime (run the command again)")

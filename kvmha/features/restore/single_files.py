@@ -12,6 +12,7 @@ import shutil
 import stat
 import tarfile
 import tempfile
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.catalog import NOT_WHOLE, is_whole
 from kvmha.actions.backup_store.served_disks import served_disks
@@ -21,7 +22,6 @@ from kvmha.features.restore.restore_folder import refuse_unwritable_folder
 from kvmha.record import Record
 from kvmha.tools.guest_images import guestfs
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from typing import IO
@@ -153,7 +153,8 @@ def extract(archive: IO[bytes], folder: str) -> Copied:
     count = size = left_out = 0
     with tarfile.open(fileobj=archive, mode="r|") as members:
         for member in members:
-            path, source = _place(folder, member.name), _place(folder, member.linkname)
+            path = _place(folder, member.name)
+            source = _place(folder, member.linkname)
             if path == folder:
                 continue
             if not path or not (member.isdir() or member.isfile() or member.issym() or (member.islnk() and source)):
@@ -174,7 +175,8 @@ def extract(archive: IO[bytes], folder: str) -> Copied:
                 content = members.extractfile(member)
                 assert content is not None
                 _write(content, path, member.mode, member.mtime)
-                count, size = count + 1, size + member.size
+                count = count + 1
+                size = size + member.size
     # Their folders are all there, so a link cannot take the place of one.
     for path, target in links.items():
         os.symlink(target, path)

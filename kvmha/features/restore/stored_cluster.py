@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.catalog import Catalog
 from kvmha.actions.backup_store.stored_guest import read_stored_guest
@@ -17,7 +18,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.tools.restic import ResticError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
@@ -26,7 +26,9 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.restic import Restic
 
-STOPPED, REMOVED, NO_BACKUP = "stopped", "removed", "no backup"
+STOPPED = "stopped"
+REMOVED = "removed"
+NO_BACKUP = "no backup"
 
 
 class ListedGuest(Record):
@@ -44,7 +46,9 @@ class StoredCluster:
     """A repository up to a moment. Methods raise ResticError."""
 
     def __init__(self, host: Host, restic: Restic, until: float = math.inf) -> None:
-        self.host, self.restic, self._until = host, restic, until
+        self.host = host
+        self.restic = restic
+        self._until = until
         self.catalog = Catalog(host, restic)
         self._read: dict[str, StoredGuest] = {}
 
@@ -94,11 +98,14 @@ class StoredCluster:
         ``first_at`` is when the cluster that asks recorded its first backup. If it has the key of the old cluster, its
         backups look like those of the old one; yet they do not tell that a guest which it never had was removed.
         """
-        newest, listed, named = self.list_newest(), {}, set[str]()
+        newest = self.list_newest()
+        listed = {}
+        named = set[str]()
         for backup in newest:
             # Only its home tells whether a guest was removed: a standby also removes one that it gives back.
             last = self._find_last_at_home(backup, described)
-            witness, state = self._find_witness(last, first_at if last.at < first_at else math.inf), ""
+            witness = self._find_witness(last, first_at if last.at < first_at else math.inf)
+            state = ""
             if witness is not None:
                 named.update(witness.guests or ())
                 stopped = (witness if last is backup else self.read(backup)).stopped

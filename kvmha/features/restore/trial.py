@@ -6,6 +6,7 @@ They may stay for hours, so they hold no lock of the node's backups or of the re
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.served_disks import served_disks
 from kvmha.actions.backup_store.stored_guest import read_stored_guest
@@ -20,7 +21,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_process
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
@@ -30,8 +30,9 @@ if TYPE_CHECKING:
 
 LOOK_INTERVAL_S = 1.0
 
-REMOUNTS, REMOUNT_INTERVAL_S = 3, 60.0
-"""How often the repository is mounted anew for a copy that cannot read its disk, and the seconds between two tries."""
+# How often the repository is mounted anew for a copy that cannot read its disk, and the seconds between two tries.
+REMOUNTS = 3
+REMOUNT_INTERVAL_S = 60.0
 
 
 class TrialGuest(Record):
@@ -63,7 +64,10 @@ class Trial:
     """The copies of one command."""
 
     def __init__(self, host: Host, restic: Restic, guests: Sequence[TrialGuest], say: Callable[[str], None]) -> None:
-        self._host, self._restic, self._guests, self._say = host, restic, guests, say
+        self._host = host
+        self._restic = restic
+        self._guests = guests
+        self._say = say
         self._remounts: dict[str, list[Callable[[], None]]] = {}
         """By guest, a call for each time that is left."""
         self._failed_at: dict[str, float] = {}
@@ -75,7 +79,8 @@ class Trial:
 
         Ctrl-C ends that without an error. Raises CommandError, also if the node's guests need the memory; UserError.
         """
-        host, copies = self._host, [guest.copy for guest in self._guests]
+        host = self._host
+        copies = [guest.copy for guest in self._guests]
         names = ", ".join(copy.identity.name for copy in copies)
         with (
             contextlib.suppress(KeyboardInterrupt),
@@ -98,11 +103,18 @@ class Trial:
             watch.check()
 
     def _serve(self, group: CopyGroup, guest: TrialGuest) -> None:
-        restic, backup = self._restic, guest.backup
+        restic = self._restic
+        backup = guest.backup
         served = served_disks(
-            self._host, restic, backup, restic.list_files(backup.id), guest.copy.sockets, owner=group.owner,
-            has_labels=group.has_labels, has_lock=False,
-        )  # fmt: skip
+            self._host,
+            restic,
+            backup,
+            restic.list_files(backup.id),
+            guest.copy.sockets,
+            owner=group.owner,
+            has_labels=group.has_labels,
+            has_lock=False,
+        )
         self._remounts[backup.guest] = [group.keep(served)] * REMOUNTS
 
     def _tend(self, group: CopyGroup, watch: CopyWatch, copy: GuestCopy) -> bool:
@@ -117,7 +129,8 @@ class Trial:
 
     def _remount(self, group: CopyGroup, copy: GuestCopy) -> None:
         """A removal of old backups moves data, and the repository's server may have been away."""
-        now, remounts = self._host.now(), self._remounts[copy.guest]
+        now = self._host.now()
+        remounts = self._remounts[copy.guest]
         if not remounts or now - self._failed_at.get(copy.guest, -REMOUNT_INTERVAL_S) < REMOUNT_INTERVAL_S:
             return
         try:

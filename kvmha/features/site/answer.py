@@ -6,6 +6,7 @@ import functools
 import os
 import shlex
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import site_yaml
 from kvmha.cluster.state.site_state import read_watch
@@ -18,7 +19,6 @@ from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import Reply, Request
 from kvmha.remedy import printed_remedies
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -31,15 +31,17 @@ ON_DISKS = (messages.CHECK_RETURN, messages.WRITE)
 OF_ONE_GUEST = (messages.CHECK_LEAVE, messages.BACK_UP, messages.LEAVE, messages.RESUME, *ON_DISKS)
 
 
-STEP, STEP_LIMIT_S = 256 << 10, 30.0
-"""A link that does not take so many bytes within so many seconds counts as broken."""
+# A link that does not take so many bytes within so many seconds counts as broken.
+STEP = 256 << 10
+STEP_LIMIT_S = 30.0
 
 
 class Output:
     """The lines of an answer, on standard output. A step goes on to its end when the link breaks, or stands still."""
 
     def __init__(self, host: Host) -> None:
-        self._host, self._is_broken = host, False
+        self._host = host
+        self._is_broken = False
 
     def say(self, line: str) -> None:
         """Send a line of progress, or of changes."""
@@ -50,7 +52,8 @@ class Output:
         self._write(messages.format_message(reply))
 
     def _write(self, line: str) -> None:
-        data, done = f"{line}\n".encode(), 0
+        data = f"{line}\n".encode()
+        done = 0
         while done < len(data) and not self._is_broken:
             write = functools.partial(os.write, sys.stdout.fileno(), data[done : done + STEP])
             try:
@@ -141,9 +144,14 @@ def answer_at_home(cluster: HomeCluster, request: Request) -> Reply:
         if node != cluster.here:
             link = Link(cluster.host, request.sender, request.receiver, [node], cluster.say)
             return link.request(
-                question, taken=request.taken, at=request.at, sizes=request.sizes, is_next=request.is_next,
-                is_passed_on=True, changes=cluster.changes,
-            )  # fmt: skip
+                question,
+                taken=request.taken,
+                at=request.at,
+                sizes=request.sizes,
+                is_next=request.is_next,
+                is_passed_on=True,
+                changes=cluster.changes,
+            )
     if question == messages.CHECK_LEAVE:
         guest = home.find_guest(cluster, taken)
         cluster.choose_writer(guest.guest)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.command_frame import guest_watch
@@ -14,19 +15,21 @@ from kvmha.host import CommandError
 from kvmha.policy.site_messages import Arrival
 from kvmha.tools.network import service_probe
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from kvmha.host import Host
     from kvmha.policy.site import SiteSettings
 
-SWITCH, LOST, BACK = "switch", "lost", "back"
-"""Why a guest was started, as the hook is told."""
+# Why a guest was started, as the hook is told.
+SWITCH = "switch"
+LOST = "lost"
+BACK = "back"
 
 HOOK_TIMEOUT_S = 60.0
 
-POLL_S, PROBE_TIMEOUT_S = 0.5, 10.0
+POLL_S = 0.5
+PROBE_TIMEOUT_S = 10.0
 
 
 def log(guest: str, text: str) -> None:
@@ -64,9 +67,17 @@ def wait_in_cluster(host: Host, site: str, guest: str) -> str:
 
 
 def welcome(
-    host: Host, site: str, settings: SiteSettings, guest: str, wait_for_start: Callable[[str], str], *, reason: str,
-    probe: str, wait_s: float, say: Callable[[str], None],
-) -> Arrival:  # fmt: skip
+    host: Host,
+    site: str,
+    settings: SiteSettings,
+    guest: str,
+    wait_for_start: Callable[[str], str],
+    *,
+    reason: str,
+    probe: str,
+    wait_s: float,
+    say: Callable[[str], None],
+) -> Arrival:
     """Wait until a guest runs at this site, call the hook, and wait for its service. Failures are in the result."""
     try:
         node = wait_for_start(guest)
@@ -84,10 +95,11 @@ def welcome(
             arrival = arrival.replace(hook_error=f"{guest}: site.hook has failed at {site}: {error}")
             log(guest, arrival.hook_error)
     problem = ""
-    for _ in host.poll(wait_s, POLL_S) if probe else ():
-        problem = _probe_error(host, probe)
-        if not problem:
-            return arrival.replace(service=probe)
+    if probe:
+        for _ in host.poll(wait_s, POLL_S):
+            problem = _probe_error(host, probe)
+            if not problem:
+                return arrival.replace(service=probe)
     return arrival.replace(error=problem and f"{guest}: no answer at {site} within {wait_s:.0f} s: {problem}")
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition, safety
 from kvmha.actions.admission.author import find_author
@@ -32,7 +33,6 @@ from kvmha.tools.domain.disks import parse_hard_disks, read_disk
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks, site_records
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
     from xml.etree import ElementTree
@@ -123,7 +123,8 @@ class ClusterStandby(Standby):
     def make_disk(self, guest: str, target: str, size: int) -> ReplicaDisk:
         """Return a new disk of the pool. One on DRBD has whole extents, and so may be a little larger."""
         pools = self._open_pools()
-        storage, here = pools.storage(self.settings.pool or ""), pools.access.here
+        storage = pools.storage(self.settings.pool or "")
+        here = pools.access.here
         if here not in storage.nodes:
             raise UserError(
                 f"pool {storage.pool.name}: is not on {here}",
@@ -133,10 +134,12 @@ class ClusterStandby(Standby):
         storage.refuse_unready()
         real_size = storage.round_size(size) if storage.pool.drbd else size
         unfinished = [
-            disk for disk in pools.find_unfinished(guest, REPLICA_WORK)
-            if disk.name not in recorded and disk.state != DELETING
+            disk
+            for disk in pools.find_unfinished(guest, REPLICA_WORK)
+            if disk.name not in recorded
+            and disk.state != DELETING
             and (disk.pool, disk.target, disk.size) == (storage.pool.name, target, real_size)
-        ]  # fmt: skip
+        ]
         if not unfinished:
             pools.disks = {}
             planned = pools.plan(guest, target, size, work=REPLICA_WORK, pool=storage.pool.name)
@@ -217,14 +220,21 @@ class ClusterStandby(Standby):
 
     def _options(self, *, is_dry_run: bool = False) -> ChangeOptions:
         return ChangeOptions(
-            command="site switch", author=find_author(self.host), report=say_nothing,
-            warn=say_nothing if is_dry_run else self.report, is_dry_run=is_dry_run,
-        )  # fmt: skip
+            command="site switch",
+            author=find_author(self.host),
+            report=say_nothing,
+            warn=say_nothing if is_dry_run else self.report,
+            is_dry_run=is_dry_run,
+        )
 
     def _plan(
-        self, store: GuestStore, replica: Replica, stored: StoredGuest, disks: Mapping[str, ElementTree.Element | None],
+        self,
+        store: GuestStore,
+        replica: Replica,
+        stored: StoredGuest,
+        disks: Mapping[str, ElementTree.Element | None],
         storage: PoolStorage,
-    ) -> tuple[GuestChange, tuple[str, ...]]:  # fmt: skip
+    ) -> tuple[GuestChange, tuple[str, ...]]:
         """Return the addition of a replica, and what the guest loses by it."""
         guest = replica.guest
         if store.live.records.resource(guest) is not None:
@@ -243,14 +253,21 @@ class ClusterStandby(Standby):
         if len(storage.nodes) < len(storage.described.nodes):
             fields.setdefault("nodes", f"nodes={','.join(storage.nodes)}")
         planned = change.plan_addition(
-            self.host, store.live, store.described, adapted.xml, tuple(fields.values()), source=guest,
+            self.host,
+            store.live,
+            store.described,
+            adapted.xml,
+            tuple(fields.values()),
+            source=guest,
             author=store.options.author,
-        )  # fmt: skip
+        )
         return planned, tuple(adapted.notes)
 
     def start(self, replica: Replica, stored: StoredGuest) -> None:
         """Add the guest, and give it its disks in the same transaction."""
-        host, guest, live = self.host, replica.guest, query_cluster(self.host)
+        host = self.host
+        guest = replica.guest
+        live = query_cluster(self.host)
         held_disks.release(disk.name for disk in replica.disks.values())
         if _find_definition(live, replica):
             last_backup.give_back(host, guest)
@@ -322,11 +339,14 @@ class ClusterStandby(Standby):
 
     def withdraw(self, replica: Replica) -> None:
         """Remove the guest. If its disks are no longer those of the record, the replica begins anew."""
-        live, pools = query_cluster(self.host), self._open_pools()
+        live = query_cluster(self.host)
+        pools = self._open_pools()
         xml = _find_definition(live, replica)
         if xml:
-            found = {target: pools.find_by_source(disk.path or disk.image.name)
-                     for target, disk in parse_hard_disks(xml).items()}  # fmt: skip
+            found = {
+                target: pools.find_by_source(disk.path or disk.image.name)
+                for target, disk in parse_hard_disks(xml).items()
+            }
             if any(getattr(found.get(target), "name", "") != disk.name for target, disk in replica.disks.items()):
                 self.update(replica.guest, disks={}, backup="", at=0.0)
             remove.remove_guest(self.host, replica.guest, self._options())

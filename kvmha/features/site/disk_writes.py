@@ -6,6 +6,7 @@ import contextlib
 import hashlib
 import os
 import stat
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data.disk_identity import identify_stopped
 from kvmha.actions.pools import held_disks
@@ -14,7 +15,6 @@ from kvmha.policy.disk_marks import DiskMark
 from kvmha.storage import layers
 from kvmha.tools.drbd import statistics
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.domain.disks import Disk

@@ -6,6 +6,7 @@ Invariant: what a home says is only recorded and reported here. It stops and sta
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.errors import UserError
@@ -16,7 +17,6 @@ from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_messages import GUESTS, LEAVE, Reply
 from kvmha.policy.site_switch import GIVEN_UP, is_meant, is_over, name_taken
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -44,24 +44,28 @@ def answer_watch(standby: Standby, request: Request) -> Reply:
     # Their home was said to be gone for good, and has not removed them.
     moved = [each for each in state.moved.values() if each.is_after_loss]
     named = {(taken.uuid, taken.turn) for taken in request.taken}
-    for replica in own if request.lists_twice else ():
-        # The home needs the answer also from a site that cannot write.
-        with contextlib.suppress(UserError, CommandError, OSError):
-            _record(standby, replica, is_twice=(replica.uuid, replica.turn) in named)
+    if request.lists_twice:
+        for replica in own:
+            # The home needs the answer also from a site that cannot write.
+            with contextlib.suppress(UserError, CommandError, OSError):
+                _record(standby, replica, is_twice=(replica.uuid, replica.turn) in named)
     asked = (each for each in state.moved.values() if any(is_meant(it, each.guest, each.uuid) for it in request.taken))
     return Reply(
-        taken=tuple(map(name_taken, (*own, *moved))), has_twice=any(replica.is_twice for replica in own),
+        taken=tuple(map(name_taken, (*own, *moved))),
+        has_twice=any(replica.is_twice for replica in own),
         has_moved=any(map(standby.is_guest, asked)),
-    )  # fmt: skip
+    )
 
 
 def _record(standby: Standby, seen: Replica, **changes: object) -> None:
     """Change a record unless its switch has gone on since it was seen, and tell people of a new double run."""
-    guest, is_news = seen.guest, False
+    guest = seen.guest
+    is_news = False
 
     def change(state: SiteState) -> SiteState:
         nonlocal is_news
-        old, is_news = state.replicas.get(guest), False
+        old = state.replicas.get(guest)
+        is_news = False
         if old is None or (old.turn, old.state, old.stage) != (seen.turn, seen.state, seen.stage):
             return state
         is_news = old.replace(**changes).is_twice and not old.is_twice
@@ -94,7 +98,8 @@ def query_home(standby: Standby) -> None:
         if guest is None:
             _record(standby, replica, is_twice=False)
             continue
-        absence, now = guest.absence, standby.host.wall_clock()
+        absence = guest.absence
+        now = standby.host.wall_clock()
         is_own = not guest.is_held and (guest.is_wanted or is_over(absence, replica.turn))
         copied_at = now - max(reply.now - absence.copied_at, 0.0) if absence.copied_at else 0.0
         is_twice = is_own or (absence.is_twice and absence.turn == replica.turn)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import catalog, differences, stored_disks
 from kvmha.actions.backup_store.repository import open_repository, refuse_unwritable
@@ -25,7 +26,6 @@ from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, UNDONE
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain.disks import parse_hard_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence, Set
 
@@ -46,7 +46,9 @@ class EarlierPoints:
 
     def __init__(self, standby: Standby, until: Sequence[float] = (), backup_id: str | None = None) -> None:
         """``until`` is as ``stored_disks.choose_backup`` takes it."""
-        self._standby, self._until, self._id = standby, until, backup_id
+        self._standby = standby
+        self._until = until
+        self._id = backup_id
         self.is_given = bool(until) or backup_id is not None
         self._files: dict[str, dict[str, bytes]] = {}
 
@@ -103,8 +105,9 @@ class EarlierPoints:
             named = [
                 each for each in differences.list_foreign(other).backups if each.id.startswith(wanted[: len(each.id)])
             ]
-            for copy in differences.find_same(self._catalog.of_guest(guest), named[0]) if len(named) == 1 else ():
-                return copy.id
+            if len(named) == 1:
+                for copy in differences.find_same(self._catalog.of_guest(guest), named[0]):
+                    return copy.id
         return wanted
 
     def find(self, replica: Replica) -> Backup | None:
@@ -141,7 +144,9 @@ class EarlierPoints:
 
     def check(self, replica: Replica) -> StoredGuest | None:
         """Return the guest that a switch would go back to, if any, and say so; change nothing."""
-        standby, guest, backup = self._standby, replica.guest, self.find(replica)
+        standby = self._standby
+        guest = replica.guest
+        backup = self.find(replica)
         if backup is None:
             if self.is_given:
                 standby.report(
@@ -189,7 +194,8 @@ class EarlierPoints:
 
     def go_back(self, replica: Replica) -> Replica:
         """Give a replica that the caller holds the backup that is recorded, if any; a guest is shut down first."""
-        standby, guest = self._standby, replica.guest
+        standby = self._standby
+        guest = replica.guest
         replica = pull.finish_update(standby, replica)
         if not replica.point or replica.is_at_point:
             return replica
@@ -235,7 +241,8 @@ class EarlierPoints:
         later = [each for each in others if each.at > backup.at or each.id == held or each in backdated]
         if not later:
             return
-        guest, last = backup.guest, max(later, key=lambda each: each.at)
+        guest = backup.guest
+        last = max(later, key=lambda each: each.at)
         for each in (each for each in backdated if each is not last):
             catalog.set_aside(self.own, each)
         if not last.is_protected or not all(each.is_aside for each in later):

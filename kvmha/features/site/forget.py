@@ -5,6 +5,8 @@ Invariant: a guest that stays keeps a record, by which a single machine backs it
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.features.site import pull, pull_disks, replica_files
 from kvmha.features.site.link import link_to_home, refuse_alive
@@ -14,7 +16,6 @@ from kvmha.policy.site import REPLICA, TAKEN, Replica
 from kvmha.policy.site_messages import GUESTS
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.site.standby import Standby
     from kvmha.policy.site import SiteState
@@ -48,7 +49,8 @@ def forget_replica(standby: Standby, guest: str) -> None:
 
 def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
     """Return a guest's record if it may stay: its home has removed it, or is lost. Raises UserError, CommandError."""
-    replica, link = standby.find(guest), link_to_home(standby)
+    replica = standby.find(guest)
+    link = link_to_home(standby)
     if replica.state != TAKEN or not standby.is_guest(replica) or (replica.point and not replica.is_at_point):
         again = advise(f"kvmha site switch {guest} {'--lost' if is_lost else ''}")
         raise UserError(f"{guest}: is not a guest of {standby.name} yet", "first run " + again)
@@ -78,7 +80,8 @@ def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
 
 def let_stay(standby: Standby, replica: Replica, *, is_lost: bool) -> None:
     """Make a guest that the caller holds an ordinary one. Raises UserError, CommandError."""
-    guest, now = replica.guest, standby.host.wall_clock()
+    guest = replica.guest
+    now = standby.host.wall_clock()
     record = Replica(guest=guest, uuid=replica.uuid, state=TAKEN, turn=replica.turn, at=now, is_after_loss=is_lost)
 
     def change(state: SiteState) -> SiteState:

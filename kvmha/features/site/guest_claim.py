@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.nodes import lock
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
@@ -20,9 +20,18 @@ WORK = {"site": "another command works on its site replica", "home": "an earlier
 
 @contextlib.contextmanager
 def claim_guest(
-    host: Host, verb: str, guest: str, kind: str, *, side: str, nodes: Sequence[str], wait_s: float, say: Say,
-    is_background: bool = False, meanwhile: Callable[[], None] = lambda: None,
-) -> Iterator[None]:  # fmt: skip
+    host: Host,
+    verb: str,
+    guest: str,
+    kind: str,
+    *,
+    side: str,
+    nodes: Sequence[str],
+    wait_s: float,
+    say: Say,
+    is_background: bool = False,
+    meanwhile: Callable[[], None] = lambda: None,
+) -> Iterator[None]:
     """Claim a guest, and be the only command of a site on it; ``meanwhile`` is called during the wait for the lock.
 
     Raises HeldError after ``wait_s``, UserError, CommandError.

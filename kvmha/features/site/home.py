@@ -7,6 +7,7 @@ after what they hold is in a backup, and it is not started while they are half w
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data import overwritten_disks
 from kvmha.errors import UserError
@@ -18,7 +19,6 @@ from kvmha.policy.disk_marks import SAME, judge_marks
 from kvmha.policy.site_switch import TurnError, is_over, is_same_time
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -142,7 +142,8 @@ def write(home: HomeCluster, taken: Taken, at: float, *, is_next: bool = False) 
 
 
 def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *, is_next: bool = False) -> None:
-    guest, disks = taken.guest, HomeDisks(home)
+    guest = taken.guest
+    disks = HomeDisks(home)
     is_recorded = is_same_time(absence.at, at) and not absence.next_at
     marks = disks.read_marks(guest) if is_recorded else {}
     if is_recorded and judge_marks(absence.marks, marks, marks) == SAME:

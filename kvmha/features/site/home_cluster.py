@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.actions.admission import safety
@@ -28,7 +29,6 @@ from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, target_role
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from contextlib import AbstractContextManager
@@ -57,8 +57,12 @@ class HomeCluster:
         backup = backup_settings.from_description(described)
         assert described.site is not None, "the caller has looked"
         assert backup is not None, "site needs it"
-        self.host, self.say, self.settings, self.backup = host, say, described.site, backup
-        self.name, self.standby = described.cluster, described.site.standby or ""
+        self.host = host
+        self.say = say
+        self.settings = described.site
+        self.backup = backup
+        self.name = described.cluster
+        self.standby = described.site.standby or ""
         self.note = kept_stopped.SITE + self.standby
         self._nodes = tuple(node.name for node in described.nodes)
         self.here = own_name(host, self._nodes)
@@ -119,7 +123,8 @@ class HomeCluster:
             live = cib.Document(cib.format_tree(root), root)
             guest = self._find(live, taken)
             key = (guest.uuid or guest.guest) if guest is not None else taken.uuid.lower()
-            new, stopped = change(_read_absence(live, key), guest is not None and guest.is_held), ""
+            new = change(_read_absence(live, key), guest is not None and guest.is_held)
+            stopped = ""
             new = new.replace(guest=new.guest or taken.guest, since=new.since or taken.since) if new.is_away else new
             values = own_properties.read(live.records, absences.BLOCK)
             own_properties.write(root, absences.BLOCK, {**values, absences.PREFIX + key: format_record(new)})
@@ -138,9 +143,10 @@ class HomeCluster:
         pairs = [(taken, guest) for taken in answer for guest in guests if is_meant(taken, guest.guest, guest.uuid)]
         running = {each.name for each in safety.query_status(self.host).resources if each.nodes} if pairs else ()
         return tuple(
-            taken for taken, guest in pairs
+            taken
+            for taken, guest in pairs
             if is_over(guest.absence, taken.turn) or (guest.is_held and guest.guest in running)
-        )  # fmt: skip
+        )
 
     def list_twice(self) -> list[Taken]:
         """Return the guests that are recorded as active at both sites."""
@@ -189,7 +195,8 @@ class HomeCluster:
         if stopped:
             why = f", as {self.name} was declared lost" if taken.is_after_loss else ""
             remedy = advise(f"kvmha site back {taken.guest}", "returns it", place=f"at {self.standby}")
-            remedy += ", with --keep home to use its data here" * taken.is_after_loss
+            if taken.is_after_loss:
+                remedy += ", with --keep home to use its data here"
             self.alert(stopped, with_remedy(f"{stopped}: {self.standby} has taken it{why}; it is stopped here", remedy))
 
     def hold(
@@ -198,9 +205,16 @@ class HomeCluster:
         """Be the only step of a switch that works on a guest. Raises HeldError after that many seconds."""
         nodes = safety.list_online(safety.query_status(self.host))
         return claim_guest(
-            self.host, verb, guest, kind, side="home", nodes=nodes, wait_s=wait_s, say=self.say,
+            self.host,
+            verb,
+            guest,
+            kind,
+            side="home",
+            nodes=nodes,
+            wait_s=wait_s,
+            say=self.say,
             is_background=is_background,
-        )  # fmt: skip
+        )
 
     def alert(self, guest: str, text: str) -> None:
         """Tell the people of this site, and whoever waits."""
@@ -243,7 +257,8 @@ class HomeCluster:
 
     def clear_failures(self, *guests: str) -> None:
         """Have the cluster forget the starts that the agent has refused, of those guests that are stopped."""
-        live, status = query_cluster(self.host), safety.query_status(self.host)
+        live = query_cluster(self.host)
+        status = safety.query_status(self.host)
         for seen in filter(None, map(status.resource, guests)):
             if not seen.nodes and seen.name in failures.list_failed(live, status, seen.name):
                 failures.clear(self.host, seen.name, timeout=CLEAR_TIMEOUT_S)
@@ -265,9 +280,16 @@ class HomeCluster:
         cib.apply_edit(self.host, let_run)
         wait = functools.partial(arrival.wait_in_cluster, self.host, self.name)
         return arrival.welcome(
-            self.host, self.name, self.settings, guest, wait, reason=arrival.BACK,
-            probe=self.backup.probes.get(guest, ""), wait_s=wait_s, say=self.say,
-        )  # fmt: skip
+            self.host,
+            self.name,
+            self.settings,
+            guest,
+            wait,
+            reason=arrival.BACK,
+            probe=self.backup.probes.get(guest, ""),
+            wait_s=wait_s,
+            say=self.say,
+        )
 
 
 def _read_absence(live: Document, key: str) -> Absence:

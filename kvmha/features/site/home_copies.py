@@ -5,6 +5,8 @@ Invariant: only backups of the guest's present absence are copied, and only afte
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import catalog, cluster_records, differences
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.features.site import pull
@@ -17,7 +19,6 @@ from kvmha.policy.claims import READ
 from kvmha.policy.site_switch import Taken, find_departure, is_over, is_same_time
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
@@ -89,12 +90,15 @@ def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[Ho
 
 
 def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_real: bool) -> tuple[str, str]:
-    host, guest = cluster.host, cluster.find(taken)
+    host = cluster.host
+    guest = cluster.find(taken)
     if guest is None or is_over(guest.absence, taken.turn) or not guest.absence.is_kept:
         return LEFT, "left alone: a switch is under way, or kvmha site watch has not backed up its disks yet"
     if problem := describe_other_name(cluster, guest):
         return FAILED, problem
-    result, message, copy_at = CURRENT, f"{cluster.standby} has no newer backup of it", guest.absence.copy_at
+    result = CURRENT
+    message = f"{cluster.standby} has no newer backup of it"
+    copy_at = guest.absence.copy_at
     newest = find_newest(there, guest, host.wall_clock())
     if is_real and any(each.is_aside and is_same_time(copy_at, each.at) for each in there):
         _set_given_up_aside(cluster, guest, there)
@@ -110,7 +114,8 @@ def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_rea
             copy = differences.copy_backup(host, pull.open_other(host, cluster.settings), own, newest, say=cluster.say)
             record = BackupRecord(at=copy.at, id=copy.id, node=cluster.here, is_frozen=copy.is_frozen)
             cluster_records.record_backup(host, guest.guest, record)
-            result, message = UPDATED, f"its newest backup at {cluster.standby} is here now, as {copy.id}"
+            result = UPDATED
+            message = f"its newest backup at {cluster.standby} is here now, as {copy.id}"
         copy_at = newest.at
     if is_real:
         now = round(host.wall_clock())
@@ -120,7 +125,8 @@ def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_rea
 
 def _set_given_up_aside(cluster: HomeCluster, guest: HomeGuest, there: Sequence[Backup]) -> None:
     """Let no restore here take a backup of this absence that the guest has not gone on from."""
-    own, since = open_repository(cluster.host, cluster.backup), find_departure(guest.absence)
+    own = open_repository(cluster.host, cluster.backup)
+    since = find_departure(guest.absence)
     copies = [each for each in catalog.find_backups(own, guest.guest) if each.at >= since and not each.is_aside]
     if given_up := sorted((each for each in copies if is_given_up(each, there)), key=lambda each: each.at):
         catalog.set_aside_since(own, given_up[-1], given_up[0].at - 0.01)

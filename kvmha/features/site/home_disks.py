@@ -6,6 +6,7 @@ Invariant: a disk gets differences only if its mark, or a comparison, shows that
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.backup_store import catalog, cluster_records, differences, disk_comparison, store, stored_disks
@@ -28,7 +29,6 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -68,12 +68,17 @@ class HomeDisks:
     """The guests' disks on this node of the home. Methods raise UserError, CommandError."""
 
     def __init__(self, home: HomeCluster) -> None:
-        self._home, self.host, self.say, self.settings = home, home.host, home.say, home.settings
-        self.name, self.standby = home.name, home.standby
+        self._home = home
+        self.host = home.host
+        self.say = home.say
+        self.settings = home.settings
+        self.name = home.name
+        self.standby = home.standby
 
     def check_disks(self, guest: HomeGuest, sizes: Mapping[str, int]) -> None:
         """Refuse if a backup with such disks could not be fetched and written on this node, or the guest started."""
-        name, seen = guest.guest, safety.query_status(self.host).resource(guest.guest)
+        name = guest.guest
+        seen = safety.query_status(self.host).resource(guest.guest)
         if seen is None or not seen.is_managed:
             raise UserError(f"{name}: not managed by the cluster {self.name} (end its maintenance first)")
         if error := arrival.find_hook_error(self.host, self.settings):
@@ -129,9 +134,10 @@ class HomeDisks:
         disks = parse_hard_disks(read_definition(self.host, query_cluster(self.host), guest))
         without = self._home.backup.of_guest(guest).without
         return {
-            target: disk for target, disk in disks.items()
+            target: disk
+            for target, disk in disks.items()
             if disk.is_written and not disk.is_shareable and target not in without
-        }  # fmt: skip
+        }
 
     def read_marks(self, guest: str) -> dict[str, DiskMark]:
         """Return the marks of a stopped guest's disks, by target."""
@@ -140,7 +146,8 @@ class HomeDisks:
     def has_changed(self, guest: str, absence: Absence) -> bool:
         """Tell whether this node sees a reason why a guest's disks may no longer hold the recorded backup."""
         for target, disk in self._list_own(guest).items():
-            old, new = absence.marks.get(target), read_mark(self.host, disk)
+            old = absence.marks.get(target)
+            new = read_mark(self.host, disk)
             if old is None:
                 if new.identity and disk_comparison.is_empty_disk(self.host, disk):
                     return True
@@ -155,9 +162,11 @@ class HomeDisks:
 
         ``is_next``: the same command has just had them written, so that a device which shows no write is believed.
         """
-        host, own = self.host, self._own
+        host = self.host
+        own = self._own
         backups = catalog.find_backups(own, guest)
-        old, new = find_at(backups, absence.at), find_at(backups, at)
+        old = find_at(backups, absence.at)
+        new = find_at(backups, at)
         received = self._receive(old, at) if old is not None and new is None and self._home.changes else None
         new = received.backup if received is not None else new
         wanted = new or find_at(self._list_others(guest), at)
@@ -168,11 +177,14 @@ class HomeDisks:
         disks = self._find_disks(guest, sizes if wanted is old else {**sizes, **wanted.disks})
         new = new or differences.copy_backup(host, pull.open_other(host, self.settings), own, wanted, say=self.say)
         firmware = stored_disks.read_firmware(host, own, new)
-        marks, trusted = self.read_marks(guest), (SAME, UNSEEN) if is_next else (SAME,)
-        known, foreign = set(), []
+        marks = self.read_marks(guest)
+        trusted = (SAME, UNSEEN) if is_next else (SAME,)
+        known = set()
+        foreign = []
         with held_disks.hold_disks(host, (each.disk for each in disks)):
             for target, disk in ((each.target, each.disk) for each in disks):
-                before, now = absence.marks.get(target), marks.get(target)
+                before = absence.marks.get(target)
+                now = marks.get(target)
                 if old is None or absence.next_at:
                     # They are half written, or nothing is left to compare them with.
                     is_moved = before is not None and now is not None and before.place not in ("", now.place)
@@ -186,9 +198,14 @@ class HomeDisks:
                 elif self._has_data(disk):
                     foreign.append(target)
         return WritePlan(
-            old=old, new=new, disks=disks, known=frozenset(known), foreign=tuple(foreign), firmware=firmware,
+            old=old,
+            new=new,
+            disks=disks,
+            known=frozenset(known),
+            foreign=tuple(foreign),
+            firmware=firmware,
             received=received,
-        )  # fmt: skip
+        )
 
     @functools.cached_property
     def _own(self) -> Restic:
@@ -225,7 +242,8 @@ class HomeDisks:
 
     def keep_foreign(self, guest: str, plan: WritePlan) -> str:
         """Put what the disks hold into a protected backup, and return its id."""
-        home, own = self._home, open_repository(self.host, self._home.backup)
+        home = self._home
+        own = open_repository(self.host, self._home.backup)
         noted = kept_stopped.read_last_backup(query_cluster(self.host).root, guest, home.note)
         # One that is later than the recorded backup is that of an interrupted call, and must not stay the newest.
         for backup in catalog.find_backups(own, guest):
@@ -248,7 +266,10 @@ class HomeDisks:
 
     def write(self, guest: str, plan: WritePlan) -> None:
         """Write the differences onto the disks that are known; of the others, whatever is not the same."""
-        host, own, old, new = self.host, self._own, plan.old, plan.new
+        host = self.host
+        own = self._own
+        old = plan.old
+        new = plan.new
         self._forget_last(guest)
         comparison = differences.Comparison(own, old, new, known=plan.received.differences if plan.received else None)
         with held_disks.hold_disks(host, (each.disk for each in plan.disks)):

@@ -6,6 +6,8 @@ copied as any other.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import catalog, store
 from kvmha.actions.backup_store.changes_receiver import ChangesReceiver
 from kvmha.actions.backup_store.repository import refuse_unwritable
@@ -14,7 +16,6 @@ from kvmha.features.site.pull import Puller
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.policy.sent_changes import PREFIX
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.site.standby import Standby
     from kvmha.policy.site import Replica
@@ -35,7 +36,8 @@ class LastBackupListener:
     """Passes the progress of a last backup on, and keeps its changes for the other site."""
 
     def __init__(self, standby: Standby, guest: str) -> None:
-        self._standby, self._guest = standby, guest
+        self._standby = standby
+        self._guest = guest
         self.stopped_at = standby.host.now()
         """When the guest was asked to shut down; until it says so, an earlier moment."""
         self.changes: list[str] = []
@@ -65,7 +67,8 @@ class ReplicaListener(LastBackupListener):
 
     def prepare(self) -> bool:
         """Do what can be done while the guest runs, and tell whether changes can be taken."""
-        standby, replica = self._standby, self._replica
+        standby = self._standby
+        replica = self._replica
         try:
             self._puller = puller = Puller(standby)
             refuse_unwritable(puller.own)
@@ -76,15 +79,19 @@ class ReplicaListener(LastBackupListener):
             self._base = backups[-1]
             disks = {target: standby.open_disk(disk) for target, disk in replica.disks.items()}
             self._receiver = ChangesReceiver(
-                standby.host, puller.own, self._base, disks,
+                standby.host,
+                puller.own,
+                self._base,
+                disks,
                 lambda backup, files: puller.check_sent(replica, backup, files),
-            )  # fmt: skip
+            )
         except UNUSABLE as error:
             standby.report(format_unused(replica.guest, error))
         return self._receiver is not None
 
     def _take_change(self, line: str) -> None:
-        receiver, self._receiver = self._receiver, None
+        receiver = self._receiver
+        self._receiver = None
         try:
             received = receiver.take(line) if receiver is not None else None
             if received is None:

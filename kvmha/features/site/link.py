@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import parsers
 from kvmha.errors import UserError
@@ -15,7 +16,6 @@ from kvmha.record import Record
 from kvmha.remedy import Advice, join, with_remedy
 from kvmha.tools import ssh
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Any
@@ -62,8 +62,12 @@ class Link:
     """The line to the other site. Methods raise UserError for what that site refuses, and SiteError."""
 
     def __init__(self, host: Host, own: str, other: str, hosts: Sequence[str], say: Callable[[str], None]) -> None:
-        self.other, self.hosts = other, tuple(hosts)
-        self._host, self._own, self._say, self._access = host, own, say, NodeAccess(host, NOWHERE)
+        self.other = other
+        self.hosts = tuple(hosts)
+        self._host = host
+        self._own = own
+        self._say = say
+        self._access = NodeAccess(host, NOWHERE)
         self._chosen = self.hosts[0] if self.hosts else ""
 
     def contact_all(self, question: str, *, timeout: float = QUESTION_TIMEOUT_S, **fields: Any) -> list[Contact]:
@@ -157,9 +161,10 @@ def format_contacts(contacts: Sequence[Contact]) -> list[str]:
 def link_to_home(standby: Standby) -> Link:
     """Return the line from a standby. Names of nodes come from the home's backups, so one may be no name at all."""
     hosts = list(standby.settings.hosts)
-    for name in () if hosts else standby.read_state().pull.nodes[:MOST_HOSTS]:
-        with contextlib.suppress(ValueError):
-            hosts.append(parsers.host(name))
+    if not hosts:
+        for name in standby.read_state().pull.nodes[:MOST_HOSTS]:
+            with contextlib.suppress(ValueError):
+                hosts.append(parsers.host(name))
     return Link(standby.host, standby.name, standby.settings.of or "", hosts, standby.report)
 
 
@@ -174,7 +179,8 @@ def measure_clock(standby: Standby, *, timeout: float = 20.0) -> float | None:
 
 def record_clock(standby: Standby) -> None:
     """Keep that for the quotes, until a pull has replaced the latest replica. Silence is no failure."""
-    ahead_s, state = measure_clock(standby), standby.read_state()
+    ahead_s = measure_clock(standby)
+    state = standby.read_state()
     if ahead_s is not None and ahead_s > state.pull.clock_ahead_s:
         latest = max((replica.at for replica in state.replicas.values()), default=0.0)
         changes = {"clock_ahead_s": ahead_s + JITTER_S, "ahead_at": max(latest, state.pull.ahead_at)}

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.stored_guest import read_priority, sort_for_arrival
 from kvmha.errors import UserError
@@ -21,7 +22,6 @@ from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -51,7 +51,9 @@ class LostSwitch:
 
     def __init__(self, standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints | None = None) -> None:
         """Choose these guests, or without names all, if the home is silent."""
-        self._standby, self._link, self._points = standby, link, points or EarlierPoints(standby)
+        self._standby = standby
+        self._link = link
+        self._points = points or EarlierPoints(standby)
         self._stored: dict[str, StoredGuest] = {}
         self._errors: dict[str, str] = {}
         self._guests = []
@@ -87,23 +89,26 @@ class LostSwitch:
             waiting = [guest for guest in self._guests if switch.is_at_home(standby, standby.find(guest))]
             has_repository = bool(waiting) and not self._points.is_given and self._has_repository()
             deadline = standby.host.now() + LAST_PULLS_S
-            for guest in waiting if has_repository else ():
-                if standby.host.now() >= deadline:
-                    standby.report(
-                        f"{guest}: no time is left for a last pull, so its site replica is used as it is (kvmha site "
-                        "pull has no time limit)"
-                    )
-                    continue
-                try:
-                    standby.report(
-                        f"{guest}: the repository of {self._link.other} still answers, so the newest backup is pulled "
-                        "first"
-                    )
-                    pull.pull_guest(standby, guest, deadline=deadline)
-                except (UserError, CommandError, OSError) as error:
-                    standby.report(f"{guest}: its last pull has failed: {error}")
-                    if standby.host.now() < deadline and not self._has_repository():
-                        break
+            if has_repository:
+                for guest in waiting:
+                    if standby.host.now() >= deadline:
+                        standby.report(
+                            f"{guest}: no time is left for a last pull, so its site replica is used as it "
+                            "is (kvmha site "
+                            "pull has no time limit)"
+                        )
+                        continue
+                    try:
+                        standby.report(
+                            f"{guest}: the repository of {self._link.other} still answers, so the newest "
+                            "backup is pulled "
+                            "first"
+                        )
+                        pull.pull_guest(standby, guest, deadline=deadline)
+                    except (UserError, CommandError, OSError) as error:
+                        standby.report(f"{guest}: its last pull has failed: {error}")
+                        if standby.host.now() < deadline and not self._has_repository():
+                            break
             for guest in self._guests:
                 with self._noting_error(guest):
                     replica_checks.verify_after_loss(standby, pull.finish_update(standby, standby.find(guest)))
@@ -125,20 +130,23 @@ class LostSwitch:
 
     def quote(self) -> list[Quote]:
         """Return what each guest loses, in the order of their start; change nothing."""
-        standby, errors = self._standby, self._errors
+        standby = self._standby
+        errors = self._errors
         if hook_error := arrival.find_hook_error(standby.host, standby.settings):
             standby.report(hook_error)
         for guest in [guest for guest in self._guests if guest not in errors]:
             with self._noting_error(guest):
                 self._check(standby.find(guest))
-        state, now = standby.read_state(), standby.host.wall_clock()
+        state = standby.read_state()
+        now = standby.host.wall_clock()
         quotes = []
         by_priority = sorted(self._stored.items(), key=lambda item: -read_priority(item[1]))
         for guest in sort_for_arrival(dict(by_priority)):
             replica = state.replicas[guest]
             is_behind = self._is_new(replica) or (replica.is_after_loss and not replica.stage)
             if earlier := self._points.find(replica):
-                replica, is_behind = replica.replace(at=earlier.at), True
+                replica = replica.replace(at=earlier.at)
+                is_behind = True
             quotes.append(Quote(guest=guest, loss_s=max(age_s(replica, state.pull, now), 1.0) if is_behind else 0.0))
         return [*quotes, *(Quote(guest=guest, error=error) for guest, error in errors.items())]
 
@@ -158,7 +166,9 @@ class LostSwitch:
 
     def start(self, quotes: Sequence[Quote], *, wait_s: float) -> list[Arrival]:
         """Start the guests in that order, none waiting for another, and return what came of each."""
-        standby, started, failed = self._standby, [], []
+        standby = self._standby
+        started = []
+        failed = []
         for quote in quotes:
             try:
                 if quote.error:
@@ -174,15 +184,22 @@ class LostSwitch:
         return [*results, *failed]
 
     def _start_guest(self, replica: Replica) -> Replica:
-        standby, guest, replica = self._standby, replica.guest, self._points.record(replica)
+        standby = self._standby
+        guest = replica.guest
+        replica = self._points.record(replica)
         if self._is_new(replica):
-            now, is_released = standby.host.wall_clock(), replica.stage == RELEASED
+            now = standby.host.wall_clock()
+            is_released = replica.stage == RELEASED
             # A guest on its way back may have been started by hand: its home lacks all since the backup that it has.
             since = min(replica.at or now, now) if is_released else now
             replica = standby.update(
-                guest, state=TAKEN, is_after_loss=True, turn=site_switch.choose_turn(now, replica.turn),
-                switched_at=since, stage=STARTED if is_released else "",
-            )  # fmt: skip
+                guest,
+                state=TAKEN,
+                is_after_loss=True,
+                turn=site_switch.choose_turn(now, replica.turn),
+                switched_at=since,
+                stage=STARTED if is_released else "",
+            )
             arrival.log(guest, f"{guest}: taken by {standby.name}, as {self._link.other} was declared lost")
         elif replica.state != TAKEN:
             replica = standby.update(guest, state=TAKEN, stage=STARTED if replica.state == TAKING else replica.stage)

@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import shutil
+from typing import TYPE_CHECKING
 
 from kvmha import running_command
 from kvmha.actions.admission import definition, libvirt_access
@@ -33,7 +34,6 @@ from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_img, qemu_io
 from kvmha.tools.restic import RepositoryMissingError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from xml.etree import ElementTree
@@ -50,7 +50,8 @@ FORMAT = "qcow2"
 
 RECORDS_LOCK = f"{lock.FOLDER}/site"
 
-TIMEOUT_S, WORK_TIMEOUT_S = 60.0, 1800.0
+TIMEOUT_S = 60.0
+WORK_TIMEOUT_S = 1800.0
 
 
 class MachineStandby(Standby):
@@ -114,7 +115,8 @@ class MachineStandby(Standby):
 
     def make_disk(self, guest: str, target: str, size: int) -> ReplicaDisk:
         """Return a new file. One that is there is taken only if no record names it, and it has no data."""
-        folder, recorded = self._folder, list_disk_names(self.read_state())
+        folder = self._folder
+        recorded = list_disk_names(self.read_state())
         if not os.path.isdir(folder) and any(os.path.dirname(path) == folder for path in recorded):
             raise UserError(f"{folder}: no such folder, although site replicas are stored in it (mount it)")
         try:
@@ -188,8 +190,11 @@ class MachineStandby(Standby):
         """Ask libvirt, and look for the bridges and the memory."""
         if self.is_guest(replica):
             return ()
-        host, guest, adapted = self.host, replica.guest, self._adapt(replica, stored)
-        new, libvirt = definition.parse(adapted.xml, guest), libvirt_access.domains_at(host)
+        host = self.host
+        guest = replica.guest
+        adapted = self._adapt(replica, stored)
+        new = definition.parse(adapted.xml, guest)
+        libvirt = libvirt_access.domains_at(host)
         if libvirt.kept_domain(new.name) is not None:
             raise UserError(
                 f"{guest}: libvirt has another domain {new.name}",
@@ -213,10 +218,8 @@ class MachineStandby(Standby):
             self._write_firmware(xml, stored)
             definitions.define(xml)
         self.update(replica.guest, state=TAKEN, stage=STARTED)
-        identity, libvirt = (
-            GuestIdentity(name="", uuid=replica.uuid),
-            libvirt_access.connect(self.host, timeout=WORK_TIMEOUT_S),
-        )
+        identity = GuestIdentity(name="", uuid=replica.uuid)
+        libvirt = libvirt_access.connect(self.host, timeout=WORK_TIMEOUT_S)
         definitions.enable_autostart(identity)
         domain = libvirt.domain(identity)
         if domain is None or not domain.is_active:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.backup_store import catalog, differences, restore_checks
@@ -24,7 +25,6 @@ from kvmha.remedy import advise
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.restic import ResticError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -45,9 +45,10 @@ def open_other(host: Host, settings: SiteSettings) -> Restic:
     if not settings.repository:
         raise UserError("site.repository is missing (expected the other site's backup.repository)")
     other = BackupSettings(
-        repository=settings.repository, password_file=settings.password_file,
+        repository=settings.repository,
+        password_file=settings.password_file,
         environment_file=settings.environment_file or "",
-    )  # fmt: skip
+    )
     return open_repository(host, other, is_read_only=True)
 
 
@@ -135,7 +136,8 @@ class Puller:
     """Both repositories, and what the other site's had at the last look. Methods raise UserError, CommandError."""
 
     def __init__(self, standby: Standby) -> None:
-        self._standby, self._host = standby, standby.host
+        self._standby = standby
+        self._host = standby.host
         self.other = open_other(standby.host, standby.settings)
         self.own = open_repository(standby.host, standby.backup)
         self.listing = differences.Listing(backups=())
@@ -147,7 +149,8 @@ class Puller:
     def refresh(self) -> None:
         """List the other site's backups."""
         self.listing = differences.list_foreign(self.other)
-        self.guests, self.refreshed_at = site_pull.list_guests(self.listing.backups), self._host.now()
+        self.guests = site_pull.list_guests(self.listing.backups)
+        self.refreshed_at = self._host.now()
 
     def read(self, backup: Backup) -> StoredGuest:
         """Return the guest of a backup of the other site."""
@@ -178,7 +181,8 @@ class Puller:
 
     def choose(self, replica: Replica, at: float | None = None) -> Backup:
         """Return the other site's backup that a replica is to have."""
-        home, backups = self._standby.settings.of, self.guests.get(replica.guest, [])
+        home = self._standby.settings.of
+        backups = self.guests.get(replica.guest, [])
         if at is not None:
             named = [backup for backup in backups if abs(backup.at - at) < 0.0015]
             if not named:
@@ -198,7 +202,8 @@ class Puller:
 
     def find_warning(self, replica: Replica) -> str:
         """Return why a later backup than that of a replica is not pulled."""
-        backups, now = self.guests.get(replica.guest, []), self._host.wall_clock()
+        backups = self.guests.get(replica.guest, [])
+        now = self._host.wall_clock()
         refused = [text for guest, at, text in self.listing.errors if guest == replica.guest and at > replica.at]
         if backups and not site_pull.list_counting(backups[-1:], now):
             ahead = format_duration(backups[-1].at - now)
@@ -207,7 +212,8 @@ class Puller:
 
     def check(self, replica: Replica, backup: Backup) -> StoredGuest:
         """Return the guest of a backup if this site can take it; change nothing."""
-        standby, uuid = self._standby, site_pull.format_uuid(backup)
+        standby = self._standby
+        uuid = site_pull.format_uuid(backup)
         self.refuse_name(backup.guest, backup.made_as)
         stored = self.read(backup)
         self.refuse_other_cluster(stored)
@@ -261,12 +267,16 @@ class Puller:
         return check(self._standby, replica)
 
     def _pull(self, replica: Replica, backup: Backup) -> Replica:
-        standby, host, guest = self._standby, self._host, replica.guest
+        standby = self._standby
+        host = self._host
+        guest = replica.guest
         by_id = {each.id: each for each in catalog.find_backups(self.own)}
         old = by_id.get(replica.backup)
         if old is not None and differences.find_same([old], backup):
             return self._check_disks(replica)
-        stored, estimate, begun = self.check(replica, backup), self._estimate(replica, backup), host.now()
+        stored = self.check(replica, backup)
+        estimate = self._estimate(replica, backup)
+        begun = host.now()
         if not replica.uuid:
             replica = standby.update(guest, uuid=parse_identity(stored.definition.encode()).uuid)
         if old is not None and self._is_protected(old, backup):
@@ -312,7 +322,8 @@ class Puller:
 
     def write_received(self, guest: str, old: Backup, received: Received) -> Replica:
         """Bring a replica that the caller holds from its backup to such a one."""
-        standby, new = self._standby, received.backup
+        standby = self._standby
+        new = received.backup
         replica = self._check_disks(standby.find(guest))
         update = DiskUpdate(standby, self.own, replica, old, new, received)
         return self._write(replica, update, parse_stored_guest(new, received.files), received.files)

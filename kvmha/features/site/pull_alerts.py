@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.nodes.lock import HeldError
@@ -12,15 +13,17 @@ from kvmha.policy.site_status import NOT_BACKED_UP
 from kvmha.policy.site_switch import format_continuation
 from kvmha.remedy import advise, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.site.standby import Standby
 
 
 def send_alerts(standby: Standby) -> None:
     """Send those that are due, and record that. Raises UserError, CommandError."""
-    host, state, home = standby.host, standby.read_state(), standby.settings.of or ""
-    now, replicas = host.wall_clock(), state.replicas.values()
+    host = standby.host
+    state = standby.read_state()
+    home = standby.settings.of or ""
+    now = host.wall_clock()
+    replicas = state.replicas.values()
     if site_pull.is_home_needed(state) and site_pull.is_alert_due(state.pull, now):
         alert.tell(host, "site-pull-failed", home, f"{standby.name}: gets no backups of {home}: {state.pull.failure}")
         standby.change_state(lambda each: each.replace(pull=each.pull.replace(is_alerted=True)))

@@ -8,6 +8,7 @@ are recorded only by an update that has found them unchanged, and is not interru
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.differences import Comparison, write_differences
 from kvmha.errors import UserError
@@ -16,7 +17,6 @@ from kvmha.policy.disk_marks import SAME, UNSEEN
 from kvmha.policy.site import list_disks
 from kvmha.policy.site_pull import format_uuid
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.backup_store.changes_receiver import Received
     from kvmha.features.site.standby import Standby
@@ -35,28 +35,38 @@ class UpdateError(CommandError):
 
     def __init__(self, message: str, *, is_taken_back: bool) -> None:
         super().__init__(("update",), message)
-        self.args, self.is_taken_back = (message,), is_taken_back
+        self.args = (message,)
+        self.is_taken_back = is_taken_back
 
 
 class DiskUpdate:
     """One update of a replica that the caller holds."""
 
     def __init__(
-        self, standby: Standby, own: Restic, replica: Replica, old: Backup | None, new: Backup,
+        self,
+        standby: Standby,
+        own: Restic,
+        replica: Replica,
+        old: Backup | None,
+        new: Backup,
         received: Received | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Compare the backups; without the old one, all disks are made anew. Raises UserError, CommandError."""
-        self._standby, self._own, self._replica, self._old, self._new = standby, own, replica, old, new
-        self.comparison, self._open_disk = (
-            Comparison(own, old, new, known=received.differences if received else None),
-            functools.cache(self._open_by_name),
-        )
+        self._standby = standby
+        self._own = own
+        self._replica = replica
+        self._old = old
+        self._new = new
+        self.comparison = Comparison(own, old, new, known=received.differences if received else None)
+        self._open_disk = functools.cache(self._open_by_name)
         # A disk is never made smaller, and one that was left larger would show the guest another size.
         self._kept = [
-            target for target, size in sorted(new.disks.items())
+            target
+            for target, size in sorted(new.disks.items())
             if old is not None and target in old.disks.keys() & replica.disks and replica.disks[target].size <= size
-        ]  # fmt: skip
-        self._is_base_known, self._received = False, received
+        ]
+        self._is_base_known = False
+        self._received = received
         self._changes = {
             target: self.comparison.plan(target, is_empty=target not in self._kept) for target in sorted(new.disks)
         }
@@ -84,17 +94,25 @@ class DiskUpdate:
                 raise UpdateError(message, is_taken_back=False) from None
             kept = "; it keeps the previous backup" if self._replica.backup else ""
             raise UpdateError(reason + kept, is_taken_back=True) from None
-        replica, new = self._replica, self._new
+        replica = self._replica
+        new = self._new
         disks = {target: replica.next_disks.get(target) or replica.disks[target] for target in sorted(new.disks)}
-        uuid, now = format_uuid(new) or replica.uuid, self._standby.host.wall_clock()
+        uuid = format_uuid(new) or replica.uuid
+        now = self._standby.host.wall_clock()
         is_all_written = self._is_base_known and not self._kept
         self._record(
             **({"compared_at": now, "part_compared_at": now, "damage": ""} if is_all_written else {}),
-            disks=disks, marks=self._read_marks(replica.replace(disks=disks)), backup=new.id, at=new.at,
-            pulled_at=now, next_backup="",
-            next_disks={}, uuid=uuid, rehearsal=replica.rehearsal if uuid == replica.uuid else None,
+            disks=disks,
+            marks=self._read_marks(replica.replace(disks=disks)),
+            backup=new.id,
+            at=new.at,
+            pulled_at=now,
+            next_backup="",
+            next_disks={},
+            uuid=uuid,
+            rehearsal=replica.rehearsal if uuid == replica.uuid else None,
             old_disks=(*replica.old_disks, *(disk for disk in replica.disks.values() if disk not in disks.values())),
-        )  # fmt: skip
+        )
         return delete_old_disks(self._standby, self._replica)
 
     def _read_marks(self, replica: Replica) -> dict[str, DiskMark]:
@@ -108,7 +126,8 @@ class DiskUpdate:
 
     def _write(self) -> None:
         """Write what needs room first, and make holes last: then there is room to take it back."""
-        standby, new = self._standby, self._new
+        standby = self._standby
+        new = self._new
         for target in sorted(new.disks.keys() - set(self._kept)):
             if target not in self._replica.next_disks:
                 made = standby.make_disk(self._replica.guest, target, new.disks[target])

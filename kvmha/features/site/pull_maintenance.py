@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.features.backup import machine_backup
 from kvmha.features.backup.maintenance import Maintenance
@@ -14,7 +16,6 @@ from kvmha.policy.backup_upkeep import RETRY_S
 from kvmha.policy.site import REPLICA, describe_pulled
 from kvmha.policy.site_status import NOT_BACKED_UP
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -29,7 +30,8 @@ def back_up_guests(standby: Standby, operation: Operation) -> Iterator[PullOutco
     for guest in _list_guests(standby.read_state()):
         if not standby.backup.of_guest(guest).every_s:
             continue
-        failure, record = "", None
+        failure = ""
+        record = None
         try:
             with standby.hold(guest):
                 record = _list_guests(standby.read_state()).get(guest)
@@ -79,10 +81,12 @@ class _MachineMaintenance(Maintenance):
         self._standby = standby
 
     def read(self) -> ClusterBackups:
-        state, now = self._standby.read_state(), self.host.wall_clock()
+        state = self._standby.read_state()
+        now = self.host.wall_clock()
         kept, pulled_at = describe_pulled(state)
         # Nothing records the backups of the guests that run here; a copy that finds nothing new costs little.
-        has_guests, kept = bool(_list_guests(state)), {**dict.fromkeys(state.moved, ()), **kept}
+        has_guests = bool(_list_guests(state))
+        kept = {**dict.fromkeys(state.moved, ()), **kept}
         stored_at = max(pulled_at, now - now % RETRY_S) if has_guests else pulled_at
         return ClusterBackups(settings=self._standby.backup, upkeep=state.pull.upkeep, pulled=kept, pulled_at=stored_at)
 

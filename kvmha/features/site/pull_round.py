@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import catalog, differences
 from kvmha.actions.backup_store.repository import refuse_missing_programs
@@ -21,7 +22,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.restic import RepositoryMissingError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
@@ -31,7 +31,10 @@ if TYPE_CHECKING:
     from kvmha.features.site.standby import Standby
     from kvmha.policy.site import SiteState
 
-UPDATED, CURRENT, LEFT, FAILED = "updated", "current", "left", "failed"
+UPDATED = "updated"
+CURRENT = "current"
+LEFT = "left"
+FAILED = "failed"
 
 STALE_S = 60.0
 """After so long the other site's backups are listed again."""
@@ -52,7 +55,9 @@ class PullRound:
     """One run of ``kvmha site pull``."""
 
     def __init__(self, standby: Standby, *, is_due: bool = False) -> None:
-        self._standby, self._host, self._is_due = standby, standby.host, is_due
+        self._standby = standby
+        self._host = standby.host
+        self._is_due = is_due
         self._latest: StoredGuest | None = None
         """The other site's last backup of any guest, which tells what that site has now."""
         self._described: ClusterDescription | None = None
@@ -67,7 +72,8 @@ class PullRound:
         for guest in guests:
             if not NAME.fullmatch(guest):
                 raise UserError(f"not the name of a guest: {guest!r}")
-        standby, is_real = self._standby, operation.proceed(by_transaction=True)
+        standby = self._standby
+        is_real = operation.proceed(by_transaction=True)
         try:
             self._read_other()
             self._refuse_unknown(guests)
@@ -94,15 +100,17 @@ class PullRound:
                 yield self._try(guest, self._pull, on_failure=self._note_failure)
             elif guest not in {*renamed, *renamed.values()}:
                 yield self._try(guest, self._plan)
-        for guest, reason in replica_files.synchronize(standby).items() if is_real else ():
-            yield PullOutcome(guest=guest, result=FAILED, message=reason)
+        if is_real:
+            for guest, reason in replica_files.synchronize(standby).items():
+                yield PullOutcome(guest=guest, result=FAILED, message=reason)
         if not guests:
             yield from self._list_refused(state)
 
     # ------------------------------------------------------------ repositories
 
     def _read_other(self) -> None:
-        puller, now = self._puller, self._host.wall_clock()
+        puller = self._puller
+        now = self._host.wall_clock()
         try:
             puller.refresh()
         except CommandError as error:
@@ -140,7 +148,8 @@ class PullRound:
         return True
 
     def _record_answer(self, failure: str) -> None:
-        now, wanted = self._host.wall_clock(), self._standby.settings.guests
+        now = self._host.wall_clock()
+        wanted = self._standby.settings.guests
         nodes = tuple(node.name for node in self._described.nodes) if self._described else ()
 
         def change(state: SiteState) -> SiteState:
@@ -177,7 +186,8 @@ class PullRound:
     def _follow_renames(self, rename: Callable[[str, str], None]) -> dict[str, str]:
         """Give replicas the names that their guests have now, as far as those are free; return them by the old ones."""
         names = site_pull.name_uuids(self._puller.guests)
-        replicas, renamed = dict(self._standby.read_state().replicas), dict[str, str]()
+        replicas = dict(self._standby.read_state().replicas)
+        renamed = dict[str, str]()
         waiting = {old: names[each.uuid] for old, each in replicas.items() if names.get(each.uuid, old) != old}
         while step := site_pull.choose_rename(waiting, replicas):
             old, new = step
@@ -186,7 +196,8 @@ class PullRound:
                 if replicas[old].state == REPLICA:
                     self._puller.refuse_name(old, new)
                     rename(old, new)
-                    replicas[new], renamed[old] = replicas.pop(old), new
+                    replicas[new] = replicas.pop(old)
+                    renamed[old] = new
                     waiting.update({new: wanted} if new != wanted else {})
             except FAILURES as error:
                 self._standby.report(f"{old}: not renamed to {new}: {error}")
@@ -196,7 +207,8 @@ class PullRound:
         self._standby.report(f"{old}: would be renamed to {new}")
 
     def _rename(self, old: str, new: str) -> None:
-        standby, own = self._standby, self._puller.own
+        standby = self._standby
+        own = self._puller.own
         with standby.hold(old), standby.hold(new):
             if standby.find(old).state != REPLICA:
                 raise UserError("a switch has begun")
@@ -240,11 +252,13 @@ class PullRound:
         """Yield what is wrong with backups of which no guest's outcome tells."""
         known = {*state.replicas, *self._puller.guests}
         errors = [text for guest, _at, text in self._puller.listing.errors if guest not in known]
-        for text in errors[:MOST_REFUSED] if not self._standby.settings.guests else ():
-            yield PullOutcome(guest="site.repository", result=FAILED, message=text)
+        if not self._standby.settings.guests:
+            for text in errors[:MOST_REFUSED]:
+                yield PullOutcome(guest="site.repository", result=FAILED, message=text)
 
     def _is_removed(self, guest: str) -> bool:
-        latest, backups = self._latest, self._puller.guests.get(guest)
+        latest = self._latest
+        backups = self._puller.guests.get(guest)
         if latest is None or latest.guests is None:
             return False
         if not backups:
@@ -267,11 +281,14 @@ class PullRound:
         )
 
     def _try(
-        self, guest: str, work: Callable[[Replica, bool], PullOutcome],
+        self,
+        guest: str,
+        work: Callable[[Replica, bool], PullOutcome],
         on_failure: Callable[[str, str], None] = lambda _guest, _reason: None,
-    ) -> PullOutcome:  # fmt: skip
+    ) -> PullOutcome:
         """Hold and check a replica; ``work`` gets its record, and whether that is new."""
-        standby, puller = self._standby, self._puller
+        standby = self._standby
+        puller = self._puller
         replica = standby.read_state().replicas.get(guest)
         if replica is None and self._has_moved(standby.read_state(), guest):
             return PullOutcome(guest=guest, result=LEFT, message=f"left alone: it is a guest of {standby.name}")
@@ -294,7 +311,8 @@ class PullRound:
                     )
                 return work(known or self._plan_replica(guest), known is None)
         except FAILURES as error:
-            reason, is_held = str(error).removeprefix(f"{guest}: "), isinstance(error, HeldError)
+            reason = str(error).removeprefix(f"{guest}: ")
+            is_held = isinstance(error, HeldError)
             if not is_held:
                 on_failure(guest, reason)
             is_left = is_held and (self._is_due or (replica is not None and replica.state == TAKING))
@@ -318,7 +336,10 @@ class PullRound:
         return PullOutcome(guest=guest, result=LEFT, message=message)
 
     def _pull(self, before: Replica, is_new: bool) -> PullOutcome:
-        standby, puller, guest, now = self._standby, self._puller, before.guest, self._host.wall_clock()
+        standby = self._standby
+        puller = self._puller
+        guest = before.guest
+        now = self._host.wall_clock()
         if is_new:
             standby.add(before)
         if name := self._find_new_name(before):
@@ -333,7 +354,8 @@ class PullRound:
             return self._describe_removed(guest)
         self._update(before, removed_at=now if self._is_removed(guest) else 0.0, **self._describe(guest))
         replica = puller.keep_up(standby.find(guest))
-        is_updated, obstacle = replica.backup != before.backup, replica.obstacle
+        is_updated = replica.backup != before.backup
+        obstacle = replica.obstacle
         if is_updated or obstacle or before.failure or not self._is_due:
             obstacle = self._find_obstacle(replica)
         warning = puller.find_warning(replica)
@@ -346,7 +368,8 @@ class PullRound:
 
     def _plan_replica(self, guest: str) -> Replica:
         """Return a new record, which also keeps why the first pull fails."""
-        replicas, backups = self._standby.read_state().replicas, self._puller.guests.get(guest)
+        replicas = self._standby.read_state().replicas
+        backups = self._puller.guests.get(guest)
         if len(replicas) >= site_pull.MOST_REPLICAS:
             raise UserError(f"more than {site_pull.MOST_REPLICAS} guests (list the guests to copy in site.guests)")
         uuid = site_pull.format_uuid(backups[-1]) if backups else ""
@@ -367,7 +390,8 @@ class PullRound:
         return fields
 
     def _plan(self, replica: Replica, _is_new: bool) -> PullOutcome:
-        puller, guest = self._puller, replica.guest
+        puller = self._puller
+        guest = replica.guest
         if name := self._find_new_name(replica):
             raise UserError(self._describe_old_name(replica, name))
         if self._is_removed(guest) and replica.backup:
@@ -386,8 +410,9 @@ class PullRound:
             notes = self._standby.check_start(replica, pull.read_stored(self._standby, replica))
         except UserError as error:
             return str(site_pull.note_failure(replica, str(error).removeprefix(f"{replica.guest}: "), 0.0)["failure"])
-        for note in notes if not self._is_due else ():
-            self._standby.report(f"{replica.guest}: at {self._standby.name}: {note}")
+        if not self._is_due:
+            for note in notes:
+                self._standby.report(f"{replica.guest}: at {self._standby.name}: {note}")
         return ""
 
 

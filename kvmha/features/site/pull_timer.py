@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description import site_yaml
 from kvmha.errors import UserError
 from kvmha.features.site import double_run, link, pull_alerts, pull_maintenance
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.pull_round import FAILED, LEFT, PullOutcome, PullRound
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

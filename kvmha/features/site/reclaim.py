@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import catalog
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.cluster.state.site_state import read_watch
@@ -14,7 +16,6 @@ from kvmha.policy.site_switch import HOME, find_departure, is_meant, note_taken
 from kvmha.record import Record
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -64,7 +65,8 @@ def check_reclaim(cluster: HomeCluster, names: Sequence[str]) -> list[HomeGuest]
 
 def _list_backups(cluster: HomeCluster) -> list[Backup]:
     """Return the backups that the standby has made, from each repository that answers."""
-    backups, silent = [], "does not answer, and may have newer backups"
+    backups = []
+    silent = "does not answer, and may have newer backups"
     try:
         backups += [it for it in catalog.find_backups(open_repository(cluster.host, cluster.backup)) if it.pulled_at]
     except (UserError, CommandError) as error:
@@ -80,7 +82,8 @@ def _list_backups(cluster: HomeCluster) -> list[Backup]:
 def plan_reclaim(cluster: HomeCluster, guests: Sequence[HomeGuest], keep: str) -> list[Reclaim]:
     """Choose for each guest the standby's newest backup that either repository has; change nothing."""
     backups = _list_backups(cluster) if guests and keep != HOME else []
-    now, plans = cluster.host.wall_clock(), []
+    now = cluster.host.wall_clock()
+    plans = []
     for guest in guests:
         if backups and (problem := home_copies.describe_other_name(cluster, guest)):
             cluster.say(problem)
@@ -95,7 +98,8 @@ def plan_reclaim(cluster: HomeCluster, guests: Sequence[HomeGuest], keep: str) -
 
 def reclaim_guest(cluster: HomeCluster, plan: Reclaim, *, wait_s: float) -> Arrival:
     """Write the chosen backup, or complete one that was being written, and start a guest."""
-    guest, taken = plan.guest, home_copies.name_guest(plan.guest)
+    guest = plan.guest
+    taken = home_copies.name_guest(plan.guest)
     try:
         if at := plan.at or plan.own_at or guest.absence.next_at:
             _write(cluster, plan, at)
@@ -105,7 +109,8 @@ def reclaim_guest(cluster: HomeCluster, plan: Reclaim, *, wait_s: float) -> Arri
 
 
 def _write(cluster: HomeCluster, plan: Reclaim, at: float) -> None:
-    name, taken = plan.guest.guest, home_copies.name_guest(plan.guest)
+    name = plan.guest.guest
+    taken = home_copies.name_guest(plan.guest)
     try:
         writer = Link(cluster.host, cluster.standby, cluster.name, [cluster.choose_writer(name)], cluster.say)
         if writer.hosts == (cluster.here,):

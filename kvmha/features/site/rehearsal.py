@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -54,7 +54,8 @@ def end_rehearsal(standby: Standby) -> None:
     """
     host = standby.host
     here, nodes = standby.list_nodes()
-    access, timeout = NodeAccess(host, here), LOGIN_TIMEOUT_S + 2 * END_LIMIT_S
+    access = NodeAccess(host, here)
+    timeout = LOGIN_TIMEOUT_S + 2 * END_LIMIT_S
     words = ("sh", "-c", END, MARKS, str(END_LIMIT_S))
     calls = [functools.partial(access.run, node, *words, timeout=timeout) for node in nodes]
     for node, done in zip(nodes, host.call_in_parallel(calls, what="ssh", timeout=timeout + 1)):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from typing import TYPE_CHECKING
 
 from kvmha import __version__
 from kvmha.cluster.html import html_page
@@ -11,7 +12,6 @@ from kvmha.policy.backup_records import ANSWERS, BOOTED
 from kvmha.policy.site import format_loss
 from kvmha.tools.xml_text import escape
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -40,7 +40,8 @@ def render_html(standby: Standby, guests: Sequence[RehearsedGuest], at: float, *
     passed = [result for _guest, result in results if result.has_passed]
     verdict, badge = ("passed", "good") if len(passed) == len(results) else ("failed", "bad")
     if verdict == "passed" and any(result.said for result in passed):
-        verdict, badge = "passed with remarks", "fair"
+        verdict = "passed with remarks"
+        badge = "fair"
     title = f"Rehearsal of {standby.settings.of} at {standby.name}"
     header = f"{time.strftime('%Y-%m-%d %H:%M:%S', time.gmtime(at))} UTC, on {standby.host.name()}, kvmha {__version__}"
     tiles = [
@@ -53,14 +54,20 @@ def render_html(standby: Standby, guests: Sequence[RehearsedGuest], at: float, *
         ),
     ]
     rows = [
-        (guest.guest, _describe(result), guest.backup, format_loss(guest.age_s),
-         f"{result.seconds:.0f} s" if result.has_passed else "-")
+        (
+            guest.guest,
+            _describe(result),
+            guest.backup,
+            format_loss(guest.age_s),
+            f"{result.seconds:.0f} s" if result.has_passed else "-",
+        )
         for guest, result in results
-    ]  # fmt: skip
+    ]
     remarks = "".join(
         make_paragraph(f"{guest.guest}: {result.said}", "" if result.has_passed else "ill")
-        for guest, result in results if result.said
-    )  # fmt: skip
+        for guest, result in results
+        if result.said
+    )
     notes = "".join(make_paragraph(f"{guest.guest}: {note}") for guest in guests for note in guest.notes)
     body = f"""\
 <p class="dim">{escape(header)}</p>

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.new_home import adapt_guest
 from kvmha.actions.backup_store.served_disks import served_disks
@@ -31,7 +32,6 @@ from kvmha.storage import layers
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -73,16 +73,21 @@ def rehearse(
 
     Raises UserError before anything is started; CommandError if the rehearsal says nothing about the replicas.
     """
-    remedy, points = "the rehearsal has no result; the site replicas are unchanged", points or EarlierPoints(standby)
+    remedy = "the rehearsal has no result; the site replicas are unchanged"
+    points = points or EarlierPoints(standby)
     with operate(standby.host, "site rehearse", remedy=remedy, is_dry_run=is_dry_run) as operation:
-        chosen, is_real = _choose(standby, names, points), operation.proceed(by_transaction=True)
+        chosen = _choose(standby, names, points)
+        is_real = operation.proceed(by_transaction=True)
         with marked_rehearsal(standby.host), contextlib.ExitStack() as stack:
-            for guest in () if points.is_given else chosen:
-                stack.enter_context(standby.hold(guest, wait_s=WAIT_S if is_real else 0.0))
+            if not points.is_given:
+                for guest in chosen:
+                    stack.enter_context(standby.hold(guest, wait_s=WAIT_S if is_real else 0.0))
             # A switch may have ended meanwhile.
-            chosen, run = _choose(standby, chosen, points), _Run(standby, points)
-            for guest in chosen if is_real and not points.is_given else ():
-                pull.finish_update(standby, standby.find(guest))
+            chosen = _choose(standby, chosen, points)
+            run = _Run(standby, points)
+            if is_real and not points.is_given:
+                for guest in chosen:
+                    pull.finish_update(standby, standby.find(guest))
             members = sorted(filter(None, map(run.plan, chosen)), key=lambda member: -member.priority)
             if members:
                 copy_group.refuse_no_room(standby.host, [member.copy for member in members])
@@ -97,7 +102,8 @@ def rehearse(
 
 def _choose(standby: Standby, names: Sequence[str], points: EarlierPoints) -> list[str]:
     """Return the guests to rehearse. Raises UserError for a named one that cannot be."""
-    replicas, chosen = standby.read_state().replicas, []
+    replicas = standby.read_state().replicas
+    chosen = []
     for guest in sorted(set(names or replicas)):
         if guest not in replicas:
             raise no_such("replica", guest, sorted(replicas))
@@ -149,12 +155,15 @@ class _Run:
     """One rehearsal of replicas that are held."""
 
     def __init__(self, standby: Standby, points: EarlierPoints) -> None:
-        self._standby, self._host, self._points = standby, standby.host, points
+        self._standby = standby
+        self._host = standby.host
+        self._points = points
         self.guests: dict[str, RehearsedGuest] = {}
 
     def plan(self, guest: str) -> _Member | None:
         """Return a guest's copy; None if the guest could not be started after a switch."""
-        standby, replica = self._standby, self._standby.find(guest)
+        standby = self._standby
+        replica = self._standby.find(guest)
         now = self._host.wall_clock()
         if self._points.is_given:
             earlier = self._points.choose(replica)
@@ -172,10 +181,12 @@ class _Run:
             return None
 
     def _plan_copy(self, replica: Replica) -> _Member:
-        standby, guest = self._standby, replica.guest
+        standby = self._standby
+        guest = replica.guest
         if self._points.is_given:
             backup = self._points.choose(replica)
-            stored, notes = self._points.read(backup), self._points.check_start(replica, backup)
+            stored = self._points.read(backup)
+            notes = self._points.check_start(replica, backup)
         else:
             stored = pull.read_stored(standby, replica)
             notes = standby.check_start(replica, stored)
@@ -193,7 +204,9 @@ class _Run:
 
     def boot(self, members: Sequence[_Member]) -> None:
         """Start the copies in this order, and end them when each has its result."""
-        host, standby, copies = self._host, self._standby, [member.copy for member in members]
+        host = self._host
+        standby = self._standby
+        copies = [member.copy for member in members]
         disks = {
             member.copy.guest: {target: standby.open_disk(disk) for target, disk in member.replica.disks.items()}
             for member in members
@@ -209,8 +222,9 @@ class _Run:
 
             with CopyGroup(host, copies, check) as group:
                 labels = (nbdkit.SOCKET_LABEL, nbdkit.FILE_LABEL) if group.has_labels else None
-                for member in members if self._points.is_given else ():
-                    self._serve_backup(group, member)
+                if self._points.is_given:
+                    for member in members:
+                        self._serve_backup(group, member)
                 for copy in copies:
                     for target, disk in disks.get(copy.guest, {}).items():
                         access = group.keep(layers.reach(host, disk, write=False))
@@ -221,8 +235,10 @@ class _Run:
                     self._add_result(guest, result)
 
     def _serve_backup(self, group: CopyGroup, member: _Member) -> None:
-        own, backup = self._points.own, self._points.choose(member.replica)
-        files, sockets = own.list_files(backup.id), member.copy.sockets
+        own = self._points.own
+        backup = self._points.choose(member.replica)
+        files = own.list_files(backup.id)
+        sockets = member.copy.sockets
         group.keep(
             served_disks(self._host, own, backup, files, sockets, owner=group.owner, has_labels=group.has_labels)
         )

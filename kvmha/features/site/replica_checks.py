@@ -7,6 +7,7 @@ guest that may have run here are its newest data, and are never compared.
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha import alert, system_log
 from kvmha.actions.backup_store import catalog, disk_comparison, stored_disks
@@ -19,7 +20,6 @@ from kvmha.policy.site_switch import UNDONE
 from kvmha.remedy import advise
 from kvmha.tools.restic import RepositoryLockedError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.site.standby import Standby
     from kvmha.policy.site import Replica
@@ -71,7 +71,9 @@ def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
 
 def compare_due(standby: Standby, replica: Replica) -> Replica:
     """Check a replica, and compare the day's part of it. Raises UserError, CommandError."""
-    host, now, replica = standby.host, standby.host.wall_clock(), check(standby, replica)
+    host = standby.host
+    now = standby.host.wall_clock()
+    replica = check(standby, replica)
     last_at = replica.part_compared_at
     if not _is_comparable(replica) or not disk_marks.is_part_due(last_at, now) or standby.is_guest(replica):
         return replica
@@ -111,7 +113,9 @@ def find_backup(own: Restic, replica: Replica) -> Backup:
 
 
 def _compare_all(standby: Standby, own: Restic, replica: Replica, backup: Backup) -> Replica:
-    host, guest, now = standby.host, replica.guest, standby.host.wall_clock()
+    host = standby.host
+    guest = replica.guest
+    now = standby.host.wall_clock()
     disks = {target: standby.open_disk(disk) for target, disk in replica.disks.items() if target in backup.disks}
     # First, so that a write during the comparison shows afterwards.
     marks = standby.read_marks(replica)
@@ -124,7 +128,9 @@ def _compare_all(standby: Standby, own: Restic, replica: Replica, backup: Backup
 
 def _mend(standby: Standby, own: Restic, replica: Replica, backup: Backup, target: str) -> Replica:
     """Tell people that a disk differs, and make all disks those of the backup."""
-    host, guest, now = standby.host, replica.guest, standby.host.wall_clock()
+    host = standby.host
+    guest = replica.guest
+    now = standby.host.wall_clock()
     if not replica.damage:
         damage = f"{target} differs from backup {backup.id}"
         remedy = f"find out what writes to {replica.disks[target].name}, and check its storage"

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import catalog
 from kvmha.actions.backup_store.repository import open_repository
@@ -20,16 +21,17 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
 from kvmha.stored_json import from_plain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from kvmha.features.site.standby import Standby
 
-FOLDER, SUFFIX = "/var/lib/kvmha/site/replicas", ".tar.gz"
+FOLDER = "/var/lib/kvmha/site/replicas"
+SUFFIX = ".tar.gz"
 
-BACKUP, FORMAT = "kvmha-backup.json", 1
-"""The file of an archive that describes the backup; the others are the backup's own."""
+# The file of an archive that describes the backup; the others are the backup's own.
+BACKUP = "kvmha-backup.json"
+FORMAT = 1
 
 LIST = 'if [ -d "$0" ]; then ls -1 -- "$0"; fi'
 WRITE = 'mkdir -p "${0%/*}" && umask 077 && mkdir -p "$0" && base64 --decode >"$1.new" && sync "$1.new" && '
@@ -39,7 +41,8 @@ WRITE += 'mv "$1.new" "$1" && sync "$0"'
 def keep(standby: Standby, backup: Backup, files: Mapping[str, bytes], *, is_spread: bool = False) -> None:
     """Keep the files of a backup on this node, or on all that are online. What fails is left to ``synchronize``."""
     with contextlib.suppress(*FAILURES):
-        nodes, packed = _Nodes(standby), _pack(backup, files)
+        nodes = _Nodes(standby)
+        packed = _pack(backup, files)
         for node in nodes.online if is_spread else nodes.online[:1]:
             with contextlib.suppress(*FAILURES):
                 nodes.write(node, backup.id, packed)
@@ -59,7 +62,9 @@ def synchronize(standby: Standby) -> dict[str, str]:
 
     Raises UserError, CommandError if the records cannot be read.
     """
-    nodes, present, errors = _Nodes(standby), dict[str, set[str]](), {}
+    nodes = _Nodes(standby)
+    present = dict[str, set[str]]()
+    errors = {}
     for node in nodes.online:
         # Writing to it tells why.
         present[node] = set()
@@ -74,8 +79,9 @@ def synchronize(standby: Standby) -> dict[str, str]:
         try:
             lacking = [node for node in nodes.online if node not in holders]
             packed = (nodes.fetch(holders, backup_id) or _pack_from_repository(standby, backup_id)) if lacking else b""
-            for node in lacking if packed else ():
-                nodes.write(node, backup_id, packed)
+            if packed:
+                for node in lacking:
+                    nodes.write(node, backup_id, packed)
         except FAILURES as error:
             errors[guest] = f"its definition and firmware are not in {FOLDER} on each node: {error}"
     for node, names in present.items():
@@ -116,7 +122,8 @@ class _Nodes:
     """The folder on each node. Methods raise OSError, CommandError."""
 
     def __init__(self, standby: Standby) -> None:
-        self._standby, self._host = standby, standby.host
+        self._standby = standby
+        self._host = standby.host
         self.here, online = standby.list_nodes()
         self.online = [self.here, *(node for node in online if node != self.here)]
         self._access = NodeAccess(standby.host, self.here)

@@ -6,6 +6,7 @@ A replica is only disks and a record. It becomes a guest of this site by ``start
 from __future__ import annotations
 
 import abc
+from typing import TYPE_CHECKING
 
 from kvmha.errors import no_such
 from kvmha.features.site.disk_writes import read_mark
@@ -13,7 +14,6 @@ from kvmha.features.site.guest_claim import claim_guest
 from kvmha.policy import disk_marks
 from kvmha.policy.claims import READ
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from contextlib import AbstractContextManager
@@ -37,7 +37,11 @@ class Standby(abc.ABC):
         self, host: Host, name: str, settings: SiteSettings, backup: BackupSettings, report: Callable[[str], None]
     ) -> None:
         """``backup`` has this site's own repository, which also takes the backups that are pulled."""
-        self.host, self.name, self.settings, self.backup, self.report = host, name, settings, backup, report
+        self.host = host
+        self.name = name
+        self.settings = settings
+        self.backup = backup
+        self.report = report
 
     @abc.abstractmethod
     def read_state(self) -> SiteState:
@@ -93,9 +97,16 @@ class Standby(abc.ABC):
         """
         here, nodes = self.list_nodes()
         return claim_guest(
-            self.host, "site", guest, kind, side="site", nodes=[node for node in nodes if node != here], wait_s=wait_s,
-            say=self.report, meanwhile=meanwhile,
-        )  # fmt: skip
+            self.host,
+            "site",
+            guest,
+            kind,
+            side="site",
+            nodes=[node for node in nodes if node != here],
+            wait_s=wait_s,
+            say=self.report,
+            meanwhile=meanwhile,
+        )
 
     @abc.abstractmethod
     def list_nodes(self) -> tuple[str, tuple[str, ...]]:

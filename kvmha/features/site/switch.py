@@ -6,6 +6,7 @@ Invariant: a replica is started only once its disks hold the backup with which i
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.stored_guest import read_priority, sort_for_arrival
 from kvmha.errors import UserError, no_such
@@ -23,7 +24,6 @@ from kvmha.policy.site_pull import format_pull_condition
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_done, is_same_time, name_taken
 from kvmha.remedy import advise, join, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -122,12 +122,16 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
 
     Reports what would be left behind. Raises UserError with all that is against any of them.
     """
-    say, replicas, points = standby.report, choose_replicas(standby, names), points or EarlierPoints(standby)
+    say = standby.report
+    replicas = choose_replicas(standby, names)
+    points = points or EarlierPoints(standby)
     waiting = {replica.guest for replica in replicas if is_at_home(standby, replica)}
     guests = open_home(standby, link) if waiting else ()
-    errors, chosen = list(filter(None, [arrival.find_hook_error(standby.host, standby.settings)])), {}
-    for name in () if names else sorted({each.guest for each in guests} - {each.guest for each in replicas}):
-        say(f"{name}: stays at {link.other}: it has no site replica")
+    errors = list(filter(None, [arrival.find_hook_error(standby.host, standby.settings)]))
+    chosen = {}
+    if not names:
+        for name in sorted({each.guest for each in guests} - {each.guest for each in replicas}):
+            say(f"{name}: stays at {link.other}: it has no site replica")
     for replica in replicas:
         name = replica.guest
         is_set_back = points.is_given and is_done(replica)
@@ -140,8 +144,9 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
             stored = earlier or read_whole(standby, replica)
             if name in waiting:
                 _check_at_home(link, guests, replica)
-            for note in () if earlier else standby.check_start(replica, stored, needs_place=name in waiting):
-                say(f"{name}: {note.removeprefix(f'{name}: ')}")
+            if not earlier:
+                for note in standby.check_start(replica, stored, needs_place=name in waiting):
+                    say(f"{name}: {note.removeprefix(f'{name}: ')}")
             chosen[name] = stored
         except UserError as error:
             errors.append(str(error))
@@ -216,7 +221,8 @@ def switch_guest(
 
 def _fetch(standby: Standby, link: Link, replica: Replica, points: EarlierPoints) -> tuple[Replica, float | None]:
     """Get a guest's last backup into its replica; also return when it still ran, if this call has stopped it."""
-    name, say = replica.guest, standby.report
+    name = replica.guest
+    say = standby.report
     guest = _check_leave(link, replica)
     is_running = guest.is_wanted and not guest.is_held
     if is_running:
@@ -280,10 +286,16 @@ def format_ways_on(guest: str, home: str) -> str:
 def welcome(standby: Standby, replica: Replica, stored: StoredGuest, wait_s: float) -> Arrival:
     """Wait for a guest that was started here, with the hook and its service."""
     return arrival.welcome(
-        standby.host, standby.name, standby.settings, replica.guest, standby.wait_for_start,
+        standby.host,
+        standby.name,
+        standby.settings,
+        replica.guest,
+        standby.wait_for_start,
         reason=arrival.LOST if replica.is_after_loss else arrival.SWITCH,
-        probe=arrival.choose_probe(standby.settings, replica.guest, stored.probe), wait_s=wait_s, say=standby.report,
-    )  # fmt: skip
+        probe=arrival.choose_probe(standby.settings, replica.guest, stored.probe),
+        wait_s=wait_s,
+        say=standby.report,
+    )
 
 
 def record_served(standby: Standby, result: Arrival) -> None:

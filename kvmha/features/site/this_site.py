@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.backup_store import cluster_records
 from kvmha.cluster.description import backup_settings, site_yaml
 from kvmha.errors import UserError
 from kvmha.host import CommandMissing
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.progress import say_nothing
 from kvmha.cluster.state.site_state import read_watch
@@ -19,7 +20,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools import ssh
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
@@ -66,11 +66,13 @@ def query_standby(host: Host, watch: Watch, say: Callable[[str], None], *, is_dr
     before = read_watch(host)
     known = before if before is not None and before.standby == watch.standby else watch
     contacts = Link(host, watch.home, watch.standby, watch.hosts, say).contact_all(TAKEN_GUESTS, timeout=TIMEOUT_S)
-    replies, refusal = [contact.reply for contact in contacts if contact.reply is not None], ""
-    for contact in () if replies else contacts:
-        say(f"{watch.standby}: no answer from {contact.host}: {contact.problem}")
-        if contact.state != ssh.SILENT:
-            refusal = refusal or f"{contact.host}: {contact.problem}"
+    replies = [contact.reply for contact in contacts if contact.reply is not None]
+    refusal = ""
+    if not replies:
+        for contact in contacts:
+            say(f"{watch.standby}: no answer from {contact.host}: {contact.problem}")
+            if contact.state != ssh.SILENT:
+                refusal = refusal or f"{contact.host}: {contact.problem}"
     taken = site_switch.merge_taken(*(reply.taken for reply in replies)) if replies else known.taken
     errors = [site_switch.format_refusal(watch.standby, refusal)] if refusal else []
     if not is_dry_run:
@@ -173,7 +175,8 @@ def _report_twice(cluster: HomeCluster, result: WatchResult) -> tuple[str, ...]:
     An answer may have been overtaken by a way back. So the standby is asked again after the records here were read.
     """
     try:
-        recorded, own = cluster.list_twice(), cluster.list_own(result.taken)
+        recorded = cluster.list_twice()
+        own = cluster.list_own(result.taken)
         if not (recorded or own or result.has_twice):
             return ()
         link = Link(cluster.host, cluster.name, cluster.standby, cluster.settings.hosts, cluster.say)
@@ -198,7 +201,9 @@ def follow_answer(cluster: HomeCluster, answer: Sequence[Taken], *, is_fresh: bo
     from kvmha.features.site import home
 
     errors: list[str] = []
-    guests, stopped, unkept = cluster.list_guests() if answer else (), [], []
+    guests = cluster.list_guests() if answer else ()
+    stopped = []
+    unkept = []
     for taken in answer:
         try:
             guest = next((each for each in guests if site_switch.is_meant(taken, each.guest, each.uuid)), None)

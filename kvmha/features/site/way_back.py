@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import catalog, differences
 from kvmha.actions.backup_store.repository import open_repository
@@ -38,7 +39,6 @@ from kvmha.policy.site_switch import (
 )
 from kvmha.remedy import advise, join, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
@@ -54,7 +54,9 @@ def check_back(standby: Standby, link: Link, names: Sequence[str], keep: str = "
 
     Reports whose data are set aside. Raises UserError with all that is against any of them.
     """
-    replicas, errors, priorities = switch.choose_replicas(standby, names), [], {}
+    replicas = switch.choose_replicas(standby, names)
+    errors = []
+    priorities = {}
     for replica in (each for each in replicas if names and each.state == REPLICA):
         standby.report(f"{replica.guest}: is at {link.other} already")
     replicas = [replica for replica in replicas if replica.state != REPLICA]
@@ -80,7 +82,8 @@ def _choose(replica: Replica, keep: str) -> str:
 
 
 def _refuse_other_choice(link: Link, replica: Replica, keep: str) -> None:
-    guest, kept = replica.guest, replica.keep or STANDBY
+    guest = replica.guest
+    kept = replica.keep or STANDBY
     if replica.stage == RELEASED and keep not in ("", kept):
         restore = advise(f"kvmha backup restore {guest} --id ID", place=f"at {link.other}", blanks=["ID"])
         remedy = (
@@ -95,7 +98,8 @@ def _refuse_other_choice(link: Link, replica: Replica, keep: str) -> None:
 
 
 def _check_return(standby: Standby, link: Link, guests: Sequence[HomeGuest], replica: Replica, keep: str) -> None:
-    guest, claimed = replica.guest, double_run.with_own_turn(standby, guests, replica)
+    guest = replica.guest
+    claimed = double_run.with_own_turn(standby, guests, replica)
     is_taken_back = claimed.turn != replica.turn
     sizes = {} if keep == HOME else read_sizes(standby, replica)
     link.request(CHECK_RETURN, taken=(name_taken(claimed if keep == STANDBY else replica),), sizes=sizes)
@@ -156,7 +160,8 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
                 replica = _release(standby, link, standby.update(guest, stage=STOPPING), listener, is_next=is_next)
             stopped_at = listener.stopped_at if is_next else None
         with _tell_way_on(guest, link.other):
-            at, taken = replica.at if replica.stage == RELEASED else 0.0, (name_taken(replica),)
+            at = replica.at if replica.stage == RELEASED else 0.0
+            taken = (name_taken(replica),)
             if replica.keep == HOME:
                 at = _restore_home(standby, link, replica)
             elif is_given_up and at:
@@ -206,13 +211,15 @@ def _has_run_again(standby: Standby, replica: Replica) -> bool:
 
 def _prepare(standby: Standby, link: Link, replica: Replica, keep: str) -> Replica:
     """Record the way back, and have the home write most of a guest's data while it still runs here."""
-    guest, turn = replica.guest, replica.turn
+    guest = replica.guest
+    turn = replica.turn
     if keep == STANDBY:
         turn = double_run.with_own_turn(standby, link.request(GUESTS).guests, replica).turn
     if replica.stage == STOPPING:
         return standby.update(guest, state=RETURNING, turn=turn, keep=keep)
     standby.report(f"{guest}: bringing its disks at {link.other} up to date while it runs here")
-    backup, taken = standby.back_up(guest), (name_taken(replica.replace(turn=turn)),)
+    backup = standby.back_up(guest)
+    taken = (name_taken(replica.replace(turn=turn)),)
     found = link.request(CHECK_RETURN, taken=taken, sizes={} if keep == HOME else backup.disks).guests
     for target in sorted(replica.disks.keys() - backup.disks.keys()):
         standby.report(f"{guest}: {target} is not in its backups here, so it stays as it was at {link.other}")
@@ -232,7 +239,8 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
     guest = double_run.find_at_home(link.request(GUESTS).guests, replica)
     if guest is None or is_over(guest.absence, replica.turn) or not (guest.absence.is_away and guest.absence.is_kept):
         return 0.0
-    at, aside = guest.absence.own_at or replica.at, guest.absence.aside
+    at = guest.absence.own_at or replica.at
+    aside = guest.absence.aside
     # An older home does not record that time.
     if aside and not guest.absence.own_at:
         backups = differences.list_foreign(pull.open_other(standby.host, standby.settings)).backups
@@ -245,10 +253,12 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
 
 def _release(standby: Standby, link: Link, replica: Replica, listener: LastBackupListener, *, is_next: bool) -> Replica:
     """Stop a guest, have the home write its last backup or keep that aside, and give the guest up."""
-    guest, keep = replica.guest, replica.keep
+    guest = replica.guest
+    keep = replica.keep
     standby.report(f"{guest}: stopping at {standby.name}, for its final backup")
     last = standby.back_up(guest, is_last=True, hear=listener.hear)
-    at, marks = last.at, standby.read_marks(replica)
+    at = last.at
+    marks = standby.read_marks(replica)
     taken = (name_taken(replica),)
     if keep != HOME and not link.request(WRITE, taken=taken, at=at, is_next=is_next, changes=listener.changes).at:
         if keep:
@@ -291,9 +301,18 @@ def _withdraw(standby: Standby, link: Link, replica: Replica) -> None:
             )
     at = replica.at if standby.find(guest).backup else 0.0
     standby.update(
-        guest, state=REPLICA, stage="", is_after_loss=False, switched_at=0.0, at=at, was_stopped=False, keep="",
-        is_twice=False, copied_at=0.0, **note_failure(replica, "", 0.0),
-    )  # fmt: skip
+        guest,
+        state=REPLICA,
+        stage="",
+        is_after_loss=False,
+        switched_at=0.0,
+        at=at,
+        was_stopped=False,
+        keep="",
+        is_twice=False,
+        copied_at=0.0,
+        **note_failure(replica, "", 0.0),
+    )
     for name, problem in replica_files.synchronize(standby).items():
         standby.report(f"{name}: {problem}")
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_data import removed_snapshots, snapshot_volumes, thin_replicas
 from kvmha.errors import UserError, no_such
@@ -15,7 +17,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -51,7 +52,9 @@ class ClusterSnapshots:
     """The snapshots of a guest, or of all, on the nodes that are online and in the images; the oldest first."""
 
     def __init__(self, host: Host, cluster: ClusterSnapshot, guest: str) -> None:
-        self._host, self._cluster, self._guest = host, cluster, guest
+        self._host = host
+        self._cluster = cluster
+        self._guest = guest
         self.hosts = thin_replicas.node_hosts(host, cluster)
         self.problems: list[str] = []
         self._by_key: dict[tuple[str, str], ListedSnapshot] = {}
@@ -110,10 +113,11 @@ class ClusterSnapshots:
     def choose(self, snapshot_id: str | None) -> ListedSnapshot:
         """Return the snapshot with this id or name, or the newest that is not of a backup. Raises UserError."""
         chosen = [
-            listed for listed in self.snapshots
+            listed
+            for listed in self.snapshots
             if snapshot_id in (listed.snapshot.id, listed.name or listed.snapshot.id)
             or (snapshot_id is None and listed.snapshot.kind != BACKUP)
-        ]  # fmt: skip
+        ]
         if not self.snapshots or (not chosen and snapshot_id is None):
             raise UserError(f"{self._guest}: no snapshot", advise(f"kvmha snapshot create {self._guest}", "makes one"))
         if not chosen:
@@ -129,9 +133,11 @@ class ClusterSnapshots:
 
         Only the guest's node can remove it from images. Raises UserError, CommandError.
         """
-        host, guest, name = self._host, listed.snapshot.guest, listed.snapshot.id
+        host = self._host
+        guest = listed.snapshot.guest
+        name = listed.snapshot.id
         # No claim keeps a thin pool full: LVM refuses a volume that is being read.
-        claimed = [guest] * listed.is_in_images
+        claimed = [guest] if listed.is_in_images else []
         with operate(host, "snapshot remove", *claimed, kind=READ, details=name, is_dry_run=is_dry_run) as operation:
             operation.name_guests(guest)
             if listed.is_in_images:

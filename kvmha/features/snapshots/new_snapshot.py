@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import secrets
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.admission.author import list_author_variables
@@ -28,7 +29,6 @@ from kvmha.policy.disk_snapshots import DiskSnapshot
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -59,12 +59,21 @@ def snapshot_guest(
     ``warn`` is told what its record lacks, and which nodes lack that.
     Raises NotThinError if a disk can have none, HeldError, UserError, CommandError.
     """
-    with operate(
-        host, "snapshot create", guest, kind=READ, remedy="the same command makes a new snapshot",
-        is_dry_run=is_dry_run, is_background=kind == disk_snapshots.TIMER,
-    ) as operation, contextlib.ExitStack() as held:  # fmt: skip
+    with (
+        operate(
+            host,
+            "snapshot create",
+            guest,
+            kind=READ,
+            remedy="the same command makes a new snapshot",
+            is_dry_run=is_dry_run,
+            is_background=kind == disk_snapshots.TIMER,
+        ) as operation,
+        contextlib.ExitStack() as held,
+    ):
         document = operation.check_unfinished(cib.query_document(host))
-        images, frozen = GuestImages(host, document, guest), None
+        images = GuestImages(host, document, guest)
+        frozen = None
         if images.identity is not None and _may_freeze(host, guest) and has_agent(images.libvirt, images.identity):
             frozen = FrozenGuest(host, images.libvirt, images.identity, images.uri)
         if images.identity is None:
@@ -108,7 +117,8 @@ def format_place(nodes: Sequence[str]) -> str:
 
 def _prepare_volumes(host: Host, cluster: ClusterSnapshot, images: GuestImages, kind: str) -> SnapshotMaker | None:
     """Return the maker of the thin volumes; None for a guest that has only images."""
-    guest, without = images.guest, snapshot_images.list_not_replicated(images.definition)
+    guest = images.guest
+    without = snapshot_images.list_not_replicated(images.definition)
     if images.disks and parse_hard_disks(images.definition).keys() == set(without):
         return None
     disks = thin_replicas.find_disks(host, guest, images.definition, without)
@@ -127,8 +137,11 @@ class _ImageMaker:
     """Makes one snapshot of a guest that has images, and maybe thin volumes too."""
 
     def __init__(self, host: Host, images: GuestImages, volumes: SnapshotMaker | None) -> None:
-        self._host, self._images, self._volumes = host, images, volumes
-        self._mark, sizes = f"{BEGUN}/{images.guest}", images.prepare()
+        self._host = host
+        self._images = images
+        self._volumes = volumes
+        self._mark = f"{BEGUN}/{images.guest}"
+        sizes = images.prepare()
         self._part = DiskSnapshot(id="", guest=images.guest, at=int(host.wall_clock()), kind="", disks=sizes)
 
     def plan(self, guest: str, kind: str) -> NewSnapshot:

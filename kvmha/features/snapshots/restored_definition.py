@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.guest_config import change, renamed_definition
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_data import guest_files, live_cluster
@@ -11,7 +13,6 @@ from kvmha.host import CommandError
 from kvmha.tools.domain import boot_order, differences, drives
 from kvmha.tools.domain.disks import parse_hard_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.guest_config.change import GuestChange
     from kvmha.actions.guest_config.guest_store import ChangeOptions
@@ -47,11 +48,12 @@ class RestoredDefinition:
     def __init__(
         self, host: Host, document: Document, guest: str, record: SnapshotRecord, options: ChangeOptions
     ) -> None:
-        self._host, self._guest, self._record, self._options = host, guest, record, options
-        self._params, current = (
-            live_cluster.find_params(document, guest),
-            live_cluster.read_definition(host, document, guest),
-        )
+        self._host = host
+        self._guest = guest
+        self._record = record
+        self._options = options
+        self._params = live_cluster.find_params(document, guest)
+        current = live_cluster.read_definition(host, document, guest)
         self._kept = find_definition(document, guest, record)
         self.xml = self._kept or current
         """What the guest is started from afterwards."""
@@ -71,12 +73,18 @@ class RestoredDefinition:
     def _plan(self) -> GuestChange:
         store = self._store
         return change.plan_update(
-            self._host, store.live, store.described, self._guest, self._kept, source="the snapshot's definition",
+            self._host,
+            store.live,
+            store.described,
+            self._guest,
+            self._kept,
+            source="the snapshot's definition",
             author=self._options.author,
-        )  # fmt: skip
+        )
 
     def _report(self, document: Document) -> None:
-        report, guest = self._options.report, self._guest
+        report = self._options.report
+        guest = self._guest
         if not self._kept:
             report(
                 f"{guest}: its definition is not restored, as the cluster does not keep it, or did not keep it at "
@@ -92,7 +100,8 @@ class RestoredDefinition:
 
     def write(self) -> None:
         """Give them to the guest, which the cluster keeps stopped. Raises CommandError, OSError."""
-        guest, report = self._guest, self._options.report
+        guest = self._guest
+        report = self._options.report
         try:
             if self._kept:
                 self._store.read()

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.guest_data import live_cluster, overwritten_disks
@@ -24,7 +25,6 @@ from kvmha.tools.libvirt.running_snapshots import RunningSnapshots
 from kvmha.tools.qemu import internal_snapshots, qemu_img
 from kvmha.tools.qemu.internal_snapshots import INFO_TIMEOUT_S, SnapshotImage
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
@@ -36,7 +36,8 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Document
     from kvmha.tools.qemu.internal_snapshots import ImageInfo
 
-URI, LIBVIRT_TIMEOUT_S = "qemu:///system", 30.0
+URI = "qemu:///system"
+LIBVIRT_TIMEOUT_S = 30.0
 
 
 def choose_images(definition: str) -> dict[str, Disk]:
@@ -48,9 +49,10 @@ def choose_images(definition: str) -> dict[str, Disk]:
 def list_not_replicated(definition: str) -> tuple[str, ...]:
     """Return the disks that need no thin volume: the images, and what is neither written nor a raw device."""
     unwritten = (
-        target for target, disk in parse_hard_disks(definition).items()
+        target
+        for target, disk in parse_hard_disks(definition).items()
         if not disk.is_written and not (disk.image.is_plain and disk.path.startswith("/dev/drbd"))
-    )  # fmt: skip
+    )
     return (*choose_images(definition), *unwritten)
 
 
@@ -59,7 +61,8 @@ class GuestImages:
 
     def __init__(self, host: Host, document: Document, guest: str, *, as_defined: bool = False, xml: str = "") -> None:
         """``as_defined`` takes the disks of the guest's next start, by ``xml`` if that is given. Raises UserError."""
-        self._host, self.guest = host, guest
+        self._host = host
+        self.guest = guest
         self.identity = None if as_defined else live_cluster.find_running_guest(host, document, guest)
         self.uri = live_cluster.find_params(document, guest).get("hypervisor") or URI
         self.libvirt = GuestBackup(host, self.uri, lambda: LIBVIRT_TIMEOUT_S)
@@ -94,7 +97,8 @@ class GuestImages:
 
     def refuse_busy(self, operation: Operation, cluster: ClusterSnapshot) -> None:
         """Refuse unless snapshots may be made and removed now. Raises HeldError for what will end, and UserError."""
-        host, guest = self._host, self.guest
+        host = self._host
+        guest = self.guest
         # QEMU itself keeps other nodes from the images of a guest that runs here.
         hold_disks(operation, cluster if self.identity is None else None, guest)
         if self.identity is None:

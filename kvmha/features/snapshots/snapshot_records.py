@@ -9,6 +9,7 @@ import contextlib
 import functools
 import json
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_data import guest_files, live_cluster
@@ -22,7 +23,6 @@ from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.domain import DomainXmlError, parse_identity
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
     from typing import TypeVar
@@ -34,9 +34,11 @@ if TYPE_CHECKING:
 
     T = TypeVar("T")
 
-FORMAT, INDEX = 1, "snapshot.json"
+FORMAT = 1
+INDEX = "snapshot.json"
 
-NAME, ID = re.compile(r"\w[\w.+-]{0,63}"), re.compile(r"[0-9a-f]{8}")
+NAME = re.compile(r"\w[\w.+-]{0,63}")
+ID = re.compile(r"[0-9a-f]{8}")
 
 LONGEST_NOTE = 500
 
@@ -67,7 +69,8 @@ def read_state(
     host: Host, document: Document, images: GuestImages, label: SnapshotRecord, warn: Callable[[str], None]
 ) -> SnapshotRecord:
     """Return a record with what a guest has now; it runs here, or is stopped."""
-    params, files = live_cluster.find_params(document, images.guest), {}
+    params = live_cluster.find_params(document, images.guest)
+    files = {}
     try:
         if images.identity is not None:
             files = guest_files.read_guest_files(host, images.definition)
@@ -102,7 +105,9 @@ class SnapshotRecords:
     """The records of one guest, on this node and the others that are online. It may have been removed."""
 
     def __init__(self, host: Host, cluster: ClusterSnapshot, document: Document, guest: str) -> None:
-        self._host, self._folder, self._params = host, "", dict[str, str]()
+        self._host = host
+        self._folder = ""
+        self._params = dict[str, str]()
         with contextlib.suppress(UserError, CommandError, DomainXmlError):
             self._params = dict(live_cluster.find_params(document, guest))
             uuid = parse_identity(live_cluster.read_definition(host, document, guest).encode()).uuid
@@ -112,7 +117,8 @@ class SnapshotRecords:
 
     def write(self, snapshot_id: str, record: SnapshotRecord, nodes: Collection[str] | None) -> dict[str, str]:
         """Keep a record here, and on these nodes or on all; return why nodes lack it, by node. Raises OSError."""
-        path, packed = self._path(snapshot_id), _pack(record)
+        path = self._path(snapshot_id)
+        packed = _pack(record)
         self._host.write(path, packed, mode=0o600)
         answers = self._query_peers(lambda peer: peer.write_secret_file(path, packed, limit=TIMEOUT_S), nodes)
         return {node: str(answer) for node, answer in answers.items() if answer is not None}
@@ -120,9 +126,10 @@ class SnapshotRecords:
     def read(self, ids: Collection[str]) -> dict[str, SnapshotRecord]:
         """Return the records of these snapshots by id, as far as a node has them."""
         records = {}
-        for snapshot_id in ids if self._folder else ():
-            with contextlib.suppress(OSError):
-                records[snapshot_id] = _unpack(self._host.read_bytes(self._path(snapshot_id), copies.MAX_BYTES))
+        if self._folder:
+            for snapshot_id in ids:
+                with contextlib.suppress(OSError):
+                    records[snapshot_id] = _unpack(self._host.read_bytes(self._path(snapshot_id), copies.MAX_BYTES))
         lacking = [snapshot_id for snapshot_id in ids if records.get(snapshot_id) is None]
 
         def fetch(peer: libvirt.Libvirt) -> dict[str, SnapshotRecord | None]:
@@ -130,9 +137,12 @@ class SnapshotRecords:
             present = (each for each in lacking if folder is not None and f"{each}.tar.gz" in folder.names)
             return {each: _unpack(peer.read_file(self._path(each), limit=TIMEOUT_S) or b"") for each in present}
 
-        for answer in self._query_peers(fetch).values() if lacking else ():
-            if isinstance(answer, dict):
-                records.update({snapshot_id: record for snapshot_id, record in answer.items() if record is not None})
+        if lacking:
+            for answer in self._query_peers(fetch).values():
+                if isinstance(answer, dict):
+                    records.update(
+                        {snapshot_id: record for snapshot_id, record in answer.items() if record is not None}
+                    )
         return {snapshot_id: record for snapshot_id, record in records.items() if record is not None}
 
     def remove(self, snapshot_id: str) -> None:

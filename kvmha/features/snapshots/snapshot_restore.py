@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.command_frame.frame import operate
@@ -38,7 +39,6 @@ from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.qemu.qemu_nbd import STEP
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
@@ -64,8 +64,10 @@ def choose_snapshot(
     host: Host, cluster: ClusterSnapshot, listed: ClusterSnapshots, guest: str, snapshot_id: str | None
 ) -> ListedSnapshot:
     """Return the snapshot with this id or name, or the newest. Raises UserError unless this node can restore it."""
-    node, chosen = find_node(host, cluster, guest), listed.choose(snapshot_id)
-    snapshot, nodes = chosen.snapshot, chosen.nodes
+    node = find_node(host, cluster, guest)
+    chosen = listed.choose(snapshot_id)
+    snapshot = chosen.snapshot
+    nodes = chosen.nodes
     if chosen.missing:
         lost = f"{', '.join(chosen.missing)} (a snapshot cannot be restored after a disk was moved or removed)"
         raise UserError(f"{guest}: snapshot {snapshot.id} lacks {lost}")
@@ -103,7 +105,10 @@ def restore_snapshot(
 
     Returns by target the bytes that may differ. Raises UserError, CommandError.
     """
-    snapshot, guest, say, is_dry_run = listed.snapshot, listed.snapshot.guest, options.report, options.is_dry_run
+    snapshot = listed.snapshot
+    guest = listed.snapshot.guest
+    say = options.report
+    is_dry_run = options.is_dry_run
     if with_definition and listed.record is None:
         cause = "a backup or an older kvmha made it, or the node that has the definition is away"
         raise UserError(f"{guest}: snapshot {snapshot.id} has no definition: {cause} (leave {WITH_DEFINITION} out)")
@@ -113,7 +118,8 @@ def restore_snapshot(
     with operate(
         host, "snapshot restore", guest, details=snapshot.id, remedy=remedy, is_dry_run=is_dry_run
     ) as operation:
-        document, earlier = operation.check_unfinished(cib.query_document(host)), None
+        document = operation.check_unfinished(cib.query_document(host))
+        earlier = None
         if listed.record is not None and with_definition:
             earlier = RestoredDefinition(host, document, guest, listed.record, options)
         restore = _Restore(host, operation, document, snapshot, earlier)
@@ -133,11 +139,17 @@ class _Restore:
     """The restore of one snapshot of this node."""
 
     def __init__(
-        self, host: Host, operation: Operation, document: Document, snapshot: DiskSnapshot,
+        self,
+        host: Host,
+        operation: Operation,
+        document: Document,
+        snapshot: DiskSnapshot,
         earlier: RestoredDefinition | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Raise UserError for all that is known before the guest is stopped, except a lack of room."""
-        self._host, self._operation, self._earlier = host, operation, earlier
+        self._host = host
+        self._operation = operation
+        self._earlier = earlier
         self._cluster = cluster = cluster_source.gather_live_snapshot(host)
         self._guest = guest = snapshot.guest
         self._defined = GuestImages(host, document, guest, as_defined=True).disks
@@ -148,7 +160,8 @@ class _Restore:
         replicated = parse_hard_disks(images.definition).keys() - set(without)
         disks = thin_replicas.find_disks(host, guest, images.definition, without) if replicated else ()
         # The question may have stood there for an hour.
-        self._in_images, stored = images.find_snapshots().get(snapshot.id), None
+        self._in_images = images.find_snapshots().get(snapshot.id)
+        stored = None
         if disks or self._in_images is None:
             with contextlib.suppress(CommandMissing):
                 stored = snapshot_volumes.find_snapshots(host, guest).get(snapshot.id)
@@ -175,7 +188,8 @@ class _Restore:
 
     def _refuse_other_disks(self) -> None:
         """Raise UserError unless the snapshot is of exactly the disks that the guest has."""
-        snapshot, origins = self._snapshot, self._origins
+        snapshot = self._snapshot
+        origins = self._origins
         same = {
             target for target in origins.keys() & self._volumes if self._volumes[target].origin == origins[target].name
         }
@@ -206,7 +220,9 @@ class _Restore:
 
     def run(self, say: Say) -> dict[str, int]:
         """Restore the disks, and return by target the bytes that were compared."""
-        host, guest, sizes = self._host, self._guest, dict(self._image_sizes)
+        host = self._host
+        guest = self._guest
+        sizes = dict(self._image_sizes)
         with self._open_sources() as sources:
             say(f"{guest}: waiting until the cluster has stopped it")
             disks = self._stop_guest()
@@ -246,7 +262,8 @@ class _Restore:
 
     def _find_changes(self, target: str) -> tuple[tuple[int, int], ...]:
         """Return the parts of a disk that may differ from the snapshot: all, unless this node's volume is current."""
-        host, disk = self._host, self._replicated[target]
+        host = self._host
+        disk = self._replicated[target]
         is_current = thin_replicas.is_current(host, disk)
         delta = lvm.query_delta(host, self._volumes[target], self._origins[target], disk.size) if is_current else None
         return ((0, disk.size),) if delta is None else delta.changed
@@ -269,7 +286,8 @@ class _Restore:
 
     def _stop_guest(self) -> tuple[GuestDisk, ...]:
         """Return the guest's disks once the cluster has stopped it; after an error the cluster may start it again."""
-        host, guest = self._host, self._guest
+        host = self._host
+        guest = self._guest
         try:
             note = self._note or ",".join([*self._origins, *self._images.disks])
             overwritten_disks.keep_stopped(host, guest, note, self._order)

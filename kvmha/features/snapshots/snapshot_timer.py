@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.actions.backup_store import cluster_records
@@ -26,7 +27,6 @@ from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, pacemaker_errors
 from kvmha.tools.systemd import timer_rest
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from contextlib import AbstractContextManager
@@ -43,12 +43,14 @@ class SnapshotTimer:
     """One run of the timer, and what it has done; in a dry run, what it would do."""
 
     def __init__(self, host: Host, *, is_dry_run: bool) -> None:
-        self._host, self._is_dry_run = host, is_dry_run
+        self._host = host
+        self._is_dry_run = is_dry_run
         self.created: list[NewSnapshot] = []
         self.removed: list[DiskSnapshot] = []
         self.problems: list[str] = []
-        self._rest, self._is_put_off = timer_rest.TimerRest(host, timer_rest.SNAPSHOT), False
-        """Something may be due that this run has left to the next one."""
+        # Something may be due that this run has left to the next one.
+        self._rest = timer_rest.TimerRest(host, timer_rest.SNAPSHOT)
+        self._is_put_off = False
 
     def run(self) -> None:
         """Do what is due. Raises UserError, CommandError."""
@@ -75,7 +77,9 @@ class SnapshotTimer:
 
         LVM does not tell how much room a removal frees: a dry run names only the first snapshot of each pool.
         """
-        host, sentences, named_pools = self._host, [], set()
+        host = self._host
+        sentences = []
+        named_pools = set()
         by_id = _find_volumes(host)
         for snapshot in disk_snapshots.order_for_removal(stored.snapshot for stored in by_id.values()):
             volumes = by_id[snapshot.id].volumes.values() if snapshot.id in by_id else ()
@@ -95,11 +99,13 @@ class SnapshotTimer:
 
     def _serve_guests(self, every_s: int, keep: int, *, with_images: bool) -> None:
         """Make the due snapshots of the guests on this node, and remove the expired ones from their images."""
-        host, cluster = self._host, cluster_source.gather_live_snapshot(self._host)
+        host = self._host
+        cluster = cluster_source.gather_live_snapshot(self._host)
         if live_cluster.are_guests_moved(cluster):
             self._is_put_off = True
             return
-        here, document = own_name(host), cib.query_document(host)
+        here = own_name(host)
+        document = cib.query_document(host)
         on_volumes = [stored.snapshot for stored in _find_volumes(host).values()]
         served = [guest.name for guest in cluster.guests if backup_plan.choose_node(cluster, guest)[0] == here]
         others = (guest for guest in cluster.guests if self._rest.is_possible and guest.name not in served)
@@ -127,9 +133,15 @@ class SnapshotTimer:
 
     def _removing(self, snapshot: DiskSnapshot, *claimed: str) -> AbstractContextManager[Operation]:
         return operate(
-            self._host, "snapshot remove", *claimed, kind=READ, details=snapshot.id, remedy="the timer tries again",
-            is_dry_run=self._is_dry_run, is_background=True,
-        )  # fmt: skip
+            self._host,
+            "snapshot remove",
+            *claimed,
+            kind=READ,
+            details=snapshot.id,
+            remedy="the timer tries again",
+            is_dry_run=self._is_dry_run,
+            is_background=True,
+        )
 
     def _remove_volumes(self, stored: StoredSnapshot) -> bool:
         """Tell whether a snapshot was removed. No claim keeps a pool full: LVM refuses a volume that is being read."""

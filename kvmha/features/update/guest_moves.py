@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError
@@ -15,7 +17,6 @@ from kvmha.policy.migration_preflight import RETURNS
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 

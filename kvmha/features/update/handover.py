@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.features.update import cluster_record, node_membership
 from kvmha.features.update.guest_moves import IDLE_LIMIT_S
@@ -12,7 +14,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon, crm_resource
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -37,14 +38,15 @@ def refuse_second_run(access: NodeAccess, last: UpdateRun | None) -> None:
     The caller has the lock of this node: of two that start at the same time, at least one sees the other.
     """
     status = crm_mon.query(access.host, timeout=TIMEOUT_S)
-    for node in status.nodes if status is not None else ():
-        if node.name == access.here or node.is_guest or not node.is_online:
-            continue
-        answer = readiness.query_readiness(access, node.name)
-        if answer.drill:
-            raise UserError(f"{node.name}: {answer.drill} is run from there (wait for its end, or end it there)")
-        if answer.why and last is not None and last.state == RUNNING and last.runner == node.name:
-            raise UserError(f"{node.name}: may still run the update, and cannot be asked: {answer.why}")
+    if status is not None:
+        for node in status.nodes:
+            if node.name == access.here or node.is_guest or not node.is_online:
+                continue
+            answer = readiness.query_readiness(access, node.name)
+            if answer.drill:
+                raise UserError(f"{node.name}: {answer.drill} is run from there (wait for its end, or end it there)")
+            if answer.why and last is not None and last.state == RUNNING and last.runner == node.name:
+                raise UserError(f"{node.name}: may still run the update, and cannot be asked: {answer.why}")
 
 
 def read_current_run(access: NodeAccess) -> UpdateRun | None:
@@ -73,19 +75,20 @@ def hand_over(access: NodeAccess, run: UpdateRun, options: Sequence[str]) -> str
     cluster_record.write(access.host, run.replace(state=RUNNING, runner=access.here, said=""))
     status = crm_mon.query(access.host, timeout=TIMEOUT_S)
     reasons = []
-    for node in status.nodes if status is not None else ():
-        if node.name == access.here or node.is_guest or not node.is_online or node.is_standby:
-            continue
-        # A stop is told to kvmha alone, which then aborts what is under way.
-        settings = ("--property=KillMode=mixed", f"--property=TimeoutStopSec={STOP_LIMIT_S}")
-        unit = systemctl.transient_argv(UNIT, *settings)
-        try:
-            access.run(node.name, *unit, "kvmha", "update", "run", "--continue", *options, timeout=TIMEOUT_S)
-        except CommandError as error:
-            reasons.append(f"{node.name}: {error}")
-            continue
-        _wait_for_start(access, node.name)
-        return node.name
+    if status is not None:
+        for node in status.nodes:
+            if node.name == access.here or node.is_guest or not node.is_online or node.is_standby:
+                continue
+            # A stop is told to kvmha alone, which then aborts what is under way.
+            settings = ("--property=KillMode=mixed", f"--property=TimeoutStopSec={STOP_LIMIT_S}")
+            unit = systemctl.transient_argv(UNIT, *settings)
+            try:
+                access.run(node.name, *unit, "kvmha", "update", "run", "--continue", *options, timeout=TIMEOUT_S)
+            except CommandError as error:
+                reasons.append(f"{node.name}: {error}")
+                continue
+            _wait_for_start(access, node.name)
+            return node.name
     reason = "; ".join(reasons) or with_remedy("no other node is in use", advise("kvmha status", "shows why"))
     raise UserError(f"{access.here}: has to be updated from another node: " + reason)
 

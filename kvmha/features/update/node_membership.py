@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError
@@ -16,7 +17,6 @@ from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.nodes.access import NodeAccess
     from kvmha.policy.update_run import UpdateRun

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.update import node_boot
@@ -13,7 +14,6 @@ from kvmha.policy.program_version import parse_version
 from kvmha.tools.packages import apt, dnf, zypper
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import cluster_source, preconditions, service_targets
 from kvmha.errors import UserError, no_such
@@ -14,7 +15,6 @@ from kvmha.policy import drill_gates, package_updates
 from kvmha.policy.update_plan import DEFAULT_BOOT_S, NodeUpdatePlan, order_nodes
 from kvmha.tools.pacemaker import cib, crm_mon
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
@@ -66,7 +66,8 @@ def plan_packages(access: NodeAccess, node: str) -> NodeUpdatePlan:
 
 def compare_packages(access: NodeAccess) -> tuple[str, ...]:
     """Return a sentence on each package of which the nodes have different versions, and on each that does not tell."""
-    installed, silent = {}, []
+    installed = {}
+    silent = []
     for node in query_nodes(access.host):
         try:
             installed[node] = node_packages.query_installed(access, node, node_packages.find_manager(access, node))

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import datetime
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.html import html_page
 from kvmha.policy import update_run
 from kvmha.policy.formats import format_duration
 from kvmha.tools.xml_text import escape
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.update_run import NodeUpdate, UpdateRun
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha import alert
 from kvmha.actions.command_frame.frame import operate
 from kvmha.alert import Alert
@@ -21,7 +23,6 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.network import service_clients
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -30,11 +31,17 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.update_plan import NodeUpdatePlan
 
-UP_TO_DATE, PLANNED, FINISHED, PAUSED, HANDED_OVER = "up-to-date", "planned", "finished", "paused", "handed-over"
-"""How an update ends well on this node; PLANNED is the end of a dry run."""
+# How an update ends well on this node; PLANNED is the end of a dry run.
+UP_TO_DATE = "up-to-date"
+PLANNED = "planned"
+FINISHED = "finished"
+PAUSED = "paused"
+HANDED_OVER = "handed-over"
 
-REFUSED, STOPPED, INTERRUPTED = "refused", "stopped", "interrupted"
-"""How it ends otherwise: before any node was begun, after that, or by a signal."""
+# How it ends otherwise: before any node was begun, after that, or by a signal.
+REFUSED = "refused"
+STOPPED = "stopped"
+INTERRUPTED = "interrupted"
 
 EXIT_CODES = {STOPPED: 1, REFUSED: 2, INTERRUPTED: 130}
 """By ending; all others have 0."""
@@ -95,9 +102,12 @@ class RollingUpdate:
         """Update the nodes; an unattended run sends an alert if it cannot continue. Raises UserError, CommandError."""
         try:
             with operate(
-                self.host, "update run", details=self.request.node or "", is_dry_run=self.request.is_dry_run,
+                self.host,
+                "update run",
+                details=self.request.node or "",
+                is_dry_run=self.request.is_dry_run,
                 remedy=advise("kvmha update run --continue", "goes on"),
-            ) as operation:  # fmt: skip
+            ) as operation:
                 result = self._run_under_lock(operation)
                 operation.end(EXIT_CODES.get(result.ending, 0))
             if result.ending == HANDED_OVER and result.run is not None:
@@ -164,16 +174,22 @@ class RollingUpdate:
     def _make_run(self, plans: Sequence[NodeUpdatePlan]) -> UpdateRun:
         nodes = tuple(
             NodeUpdate(
-                node=plan.node, phase=update_run.DONE if plan.is_up_to_date else update_run.WAITING,
-                updates=plan.updates, needs_reboot=plan.needs_reboot, expected_s=round(plan.seconds),
+                node=plan.node,
+                phase=update_run.DONE if plan.is_up_to_date else update_run.WAITING,
+                updates=plan.updates,
+                needs_reboot=plan.needs_reboot,
+                expected_s=round(plan.seconds),
                 left_out=tuple(update.name for update in plan.left_out),
             )
             for plan in plans
-        )  # fmt: skip
+        )
         return UpdateRun(
-            began_at=self.host.wall_clock(), runner=self.access.here, state=update_run.RUNNING, nodes=nodes,
+            began_at=self.host.wall_clock(),
+            runner=self.access.here,
+            state=update_run.RUNNING,
+            nodes=nodes,
             despite=self.request.open_gates,
-        )  # fmt: skip
+        )
 
     def _find_stopped_run(self) -> UpdateRun:
         """Return the run that has stopped. Raises UserError if there is none, or it is still under way."""

@@ -7,6 +7,8 @@ ended anywhere can be continued from any node.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.features.update import cluster_record, node_boot, node_membership, node_packages
 from kvmha.features.update import plan as update_plan
@@ -34,7 +36,6 @@ from kvmha.policy.update_run import (
 from kvmha.remedy import join, with_remedy
 from kvmha.tools.network.service_clients import Clients
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -243,7 +244,8 @@ class UpdateRunner:
 
     def _wait_for_disks(self, name: str) -> None:
         """Wait until every DRBD resource is up to date on two nodes. Raises UserError, also if an operation failed."""
-        problem, was_reported = "", False
+        problem = ""
+        was_reported = False
         for _ in self.host.poll(DISKS_LIMIT_S, DISKS_INTERVAL_S):
             failure = update_plan.find_failure(self.host)
             if failure and drill_gates.REST not in self.run.despite:

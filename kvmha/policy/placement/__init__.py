@@ -29,11 +29,33 @@ from kvmha.policy.placement.snapshot_input import (
 )
 
 __all__ = [
-    "COUNTING_STRATEGIES", "FILES", "INFINITY", "GuestDemand", "HostCapacity", "HostChoice", "LossPlan", "NPlusOne",
-    "PlacementCluster", "PlacementIndex", "PlacementReason", "Remedy", "Shortage", "StrandedGuest",
-    "cluster_from_snapshot", "describe_unchecked", "find_missing_files", "find_remedies", "find_shortages",
-    "format_mib", "list_losses", "n_plus_one", "plan_loss", "plan_losses", "rank_hosts", "reasons_against",
-]  # fmt: skip
+    "COUNTING_STRATEGIES",
+    "FILES",
+    "INFINITY",
+    "GuestDemand",
+    "HostCapacity",
+    "HostChoice",
+    "LossPlan",
+    "NPlusOne",
+    "PlacementCluster",
+    "PlacementIndex",
+    "PlacementReason",
+    "Remedy",
+    "Shortage",
+    "StrandedGuest",
+    "cluster_from_snapshot",
+    "describe_unchecked",
+    "find_missing_files",
+    "find_remedies",
+    "find_shortages",
+    "format_mib",
+    "list_losses",
+    "n_plus_one",
+    "plan_loss",
+    "plan_losses",
+    "rank_hosts",
+    "reasons_against",
+]
 
 MENDED = 4
 """For how many plans that do not hold a change is looked for; mending the first often mends the rest."""
@@ -44,7 +66,8 @@ def n_plus_one(cluster: PlacementCluster | ClusterSnapshot, depth: int = 1) -> N
     placement_cluster = cluster_from_snapshot(cluster) if isinstance(cluster, ClusterSnapshot) else cluster
     loss_plans = plan_losses(placement_cluster, depth)
     survey = PlacementIndex(placement_cluster)
-    mended, left = [], MENDED
+    mended = []
+    left = MENDED
     for plan in loss_plans.plans:
         if plan.holds or not left:
             mended.append(plan)

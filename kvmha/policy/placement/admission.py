@@ -22,7 +22,8 @@ from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan, plan_los
 from kvmha.policy.replica import UP_TO_DATE
 from kvmha.record import Record
 
-ADMIT, REFUSE = "admit", "refuse"
+ADMIT = "admit"
+REFUSE = "refuse"
 
 N_PLUS_ONE = "n-plus-one"
 """The code of the reason that a plan which held is destroyed."""
@@ -56,7 +57,8 @@ def judge_admission(before: PlacementCluster, after: PlacementCluster) -> Admiss
     Hosts that the act itself takes away or out of use (a drain) are compared by what is left: that they are no longer
     there to take guests over counts, that they could be lost themselves does not.
     """
-    losses_before, losses_after = plan_losses(before), plan_losses(after)
+    losses_before = plan_losses(before)
+    losses_after = plan_losses(after)
     placed = misplaced_reasons(before, after)
     held_plans = {plan.lost for plan in losses_before.plans if plan.holds}
     lacked = {plan.lost for plan in losses_before.plans} - held_plans
@@ -68,7 +70,8 @@ def judge_admission(before: PlacementCluster, after: PlacementCluster) -> Admiss
     is_refused = any(reason.code != MEMORY_UNKNOWN for reason in placed) or (bool(destroyed) and not is_better)
     if not is_refused and not is_better:
         of_rooms = _server_room_reasons(before, after)
-        reasons, is_refused = [*reasons, *of_rooms], bool(of_rooms)
+        reasons = [*reasons, *of_rooms]
+        is_refused = bool(of_rooms)
     return Admission(act=REFUSE if is_refused else ADMIT, reasons=(*placed, *reasons), repairs=tuple(sorted(repaired)))
 
 
@@ -127,7 +130,8 @@ def _is_last_host(cluster: PlacementCluster, name: str, lost: tuple[str, ...]) -
 
 def _stranded_reason(lost: tuple[str, ...], stranded: StrandedGuest, server_room: str = "") -> PlacementReason:
     what = f"server room {server_room}" if server_room else " and ".join(lost)
-    guest, short = stranded.guest, stranded.short_mib
+    guest = stranded.guest
+    short = stranded.short_mib
     lacks = "" if short is None else f" (short of {format_mib(short)})"
     return PlacementReason(
         code=N_PLUS_ONE,

@@ -6,6 +6,8 @@ apart: those in guest and node alone (``static_reasons``), and those that depend
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import vlan_bridges
 from kvmha.policy.cluster_snapshot import INFINITY
 from kvmha.policy.placement.hosts_and_guests import (
@@ -19,12 +21,16 @@ from kvmha.policy.placement.hosts_and_guests import (
 )
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-MEMORY, CPUS, HUGE_PAGES, UTILIZATION = "memory", "cpus", "huge-pages", "utilization"
-UNAVAILABLE, BANNED, FILES = "unavailable", "banned", "files"
+MEMORY = "memory"
+CPUS = "cpus"
+HUGE_PAGES = "huge-pages"
+UTILIZATION = "utilization"
+UNAVAILABLE = "unavailable"
+BANNED = "banned"
+FILES = "files"
 NOTHING: Mapping[str, int] = {}
 
 
@@ -241,7 +247,8 @@ def find_colocated(cluster: PlacementCluster) -> dict[str, tuple[str, ...]]:
     for guest in cluster.guests:
         if guest.name in groups:
             continue
-        members, waiting = {guest.name}, [guest.name]
+        members = {guest.name}
+        waiting = [guest.name]
         while waiting:
             more = joined[waiting.pop()] - members
             members |= more
@@ -257,11 +264,13 @@ def reasons_against(cluster: PlacementCluster, guest: str, host: str) -> tuple[P
     Guests that must run where it does are counted with it. A guest or host that is not in the cluster has the reason
     ``unknown``.
     """
-    need, place = cluster.guest(guest), cluster.host(host)
+    need = cluster.guest(guest)
+    place = cluster.host(host)
     if need is None or place is None:
         message = f"no such guest: {guest}" if need is None else f"no such node: {host}"
         return (PlacementReason(code="unknown", subject=guest, place=host, said=message),)
-    bins, kept_apart = Bins(cluster), find_separations(cluster)
+    bins = Bins(cluster)
+    kept_apart = find_separations(cluster)
     members = [member for member in map(cluster.guest, find_colocated(cluster)[guest]) if member is not None]
     for member in members:
         if member.node == host:

@@ -6,10 +6,11 @@ has takes no guest, and a guest of unknown size fits nowhere. An empty collectio
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.formats import format_mib as format_mib  # the library has had it here
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -8,6 +8,7 @@ asks Pacemaker.
 from __future__ import annotations
 
 from itertools import combinations
+from typing import TYPE_CHECKING
 
 from kvmha.policy.placement.host_fit import MEMORY, Bins, find_colocated, find_separations, host_room, static_reasons
 from kvmha.policy.placement.hosts_and_guests import (
@@ -21,7 +22,6 @@ from kvmha.policy.placement.hosts_and_guests import (
 )
 from kvmha.policy.placement.packing import STEPS, Packer, PackingItem
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -49,10 +49,17 @@ class PlacementIndex:
     def allowed(self, guest: GuestDemand) -> tuple[str, ...]:
         """Return the hosts on which a guest may run if nothing else runs there; guests alike share one look."""
         key = (
-            guest.memory_mib is None, guest.cpus, guest.features, guest.devices, guest.networks, guest.storage,
+            guest.memory_mib is None,
+            guest.cpus,
+            guest.features,
+            guest.devices,
+            guest.networks,
+            guest.storage,
             None if guest.replicas is None else tuple(sorted(guest.replicas.items())),
-            tuple(sorted(guest.scores.items())), guest.default_score, tuple(sorted(guest.missing.items())),
-        )  # fmt: skip
+            tuple(sorted(guest.scores.items())),
+            guest.default_score,
+            tuple(sorted(guest.missing.items())),
+        )
         if key not in self._allowed:
             hosts = sorted(self.cluster.hosts, key=lambda host: host.name)
             self._allowed[key] = tuple(host.name for host in hosts if not any(static_reasons(guest, host)))

@@ -6,32 +6,48 @@ speaks against the other.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import normalize
 from kvmha.policy.cluster_snapshot import GUEST
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
     from kvmha.policy.guest_needs import GuestNeeds
 
-NETWORK, DEVICE, STORAGE, FEATURE, PAGES = "network", "device", "storage", "cpu-feature", "huge-pages"
+NETWORK = "network"
+DEVICE = "device"
+STORAGE = "storage"
+FEATURE = "cpu-feature"
+PAGES = "huge-pages"
 
 ATTRIBUTES = {
-    NETWORK: "has-networks", DEVICE: "has-devices", STORAGE: "has-storage", FEATURE: "has-cpu", PAGES: "huge-pages"
-}  # fmt: skip
+    NETWORK: "has-networks",
+    DEVICE: "has-devices",
+    STORAGE: "has-storage",
+    FEATURE: "has-cpu",
+    PAGES: "huge-pages",
+}
 """By kind, the name of the node's attribute: names with commas between; of huge pages SIZE:MIB, the size in KiB.
 ``none`` is nothing."""
 
 NOTHING = ("", "none")
 
 KIND_NAMES = {
-    NETWORK: "networks", DEVICE: "devices", STORAGE: "storage", FEATURE: "features of processors", PAGES: "huge pages"
-}  # fmt: skip
+    NETWORK: "networks",
+    DEVICE: "devices",
+    STORAGE: "storage",
+    FEATURE: "features of processors",
+    PAGES: "huge pages",
+}
 
 SETTINGS = {
-    NETWORK: "nodes[].networks", DEVICE: "nodes[].devices", STORAGE: "nodes[].storage", FEATURE: "nodes[].cpu",
+    NETWORK: "nodes[].networks",
+    DEVICE: "nodes[].devices",
+    STORAGE: "nodes[].storage",
+    FEATURE: "nodes[].cpu",
     PAGES: "hosts.hugepages",
-}  # fmt: skip
+}
 """By kind, the field of cluster.yaml from which the attribute is written."""
 
 
@@ -68,9 +84,12 @@ def announced_kinds(snapshot: ClusterSnapshot) -> frozenset[str]:
 def needed_names(needs: GuestNeeds, kind: str) -> tuple[str, ...]:
     """Return what a guest needs of a kind."""
     names = {
-        NETWORK: needs.networks, DEVICE: needs.devices, STORAGE: needs.storage, FEATURE: needs.features,
+        NETWORK: needs.networks,
+        DEVICE: needs.devices,
+        STORAGE: needs.storage,
+        FEATURE: needs.features,
         PAGES: tuple(f"{size} KiB" for size in needs.huge_pages),
-    }  # fmt: skip
+    }
     return names[kind]
 
 
@@ -82,7 +101,8 @@ def has_unchecked_pages(snapshot: ClusterSnapshot) -> bool:
 
 def describe_unchecked(snapshot: ClusterSnapshot) -> str:
     """Return in a sentence what guests need and no node says that it has; empty where nothing was left out."""
-    notes, kinds = [], announced_kinds(snapshot)
+    notes = []
+    kinds = announced_kinds(snapshot)
     guests = [guest for guest in snapshot.resources if guest.kind == GUEST and (guest.nodes or guest.is_wanted)]
     for kind in ATTRIBUTES:
         needy = [guest for guest in guests if guest.needs is not None and needed_names(guest.needs, kind)]

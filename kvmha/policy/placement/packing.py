@@ -9,10 +9,11 @@ does not place all, a search with retreat does, which tries hosts that are alike
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.placement.host_fit import Bins
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 

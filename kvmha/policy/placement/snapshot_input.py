@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot
 from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.placement import node_attributes
@@ -16,7 +18,6 @@ from kvmha.policy.placement.hosts_and_guests import (
 from kvmha.policy.server_rooms import list_dispensable
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any

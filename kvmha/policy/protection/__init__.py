@@ -5,6 +5,8 @@ Invariant: what is not known is never said to be well.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import run_state, stopped_resources
 from kvmha.policy.protection.data_points import judge_backup, judge_disks, judge_firmware
 from kvmha.policy.protection.fencing_point import DAY_S, STALE_PROOF_S, judge_fencing
@@ -31,7 +33,6 @@ from kvmha.policy.protection.resource_points import (
 )
 from kvmha.policy.run_state import LibvirtAnswers
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
@@ -60,9 +61,14 @@ NOT_ASKED = LibvirtAnswers()
 
 
 def judge_protection(
-    snapshot: ClusterSnapshot, *, now: float | None = None, losses: int = 1, starting: Collection[str] = (),
-    answers: LibvirtAnswers = NOT_ASKED, here: str = "",
-) -> ProtectionStatus:  # fmt: skip
+    snapshot: ClusterSnapshot,
+    *,
+    now: float | None = None,
+    losses: int = 1,
+    starting: Collection[str] = (),
+    answers: LibvirtAnswers = NOT_ASKED,
+    here: str = "",
+) -> ProtectionStatus:
     """Return how well a cluster is protected; ``now`` is in seconds since the epoch.
 
     ``losses`` is after how many nodes at a time there has to be room for the guests; ``starting`` are the resources

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import (
     backup_plan,
     backup_upkeep,
@@ -21,7 +23,6 @@ from kvmha.policy.protection.records import (
 )
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 

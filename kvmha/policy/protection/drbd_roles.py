@@ -5,11 +5,12 @@ A disk that is Secondary on all nodes is no fault: so are those of a stopped gue
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.protection.records import BAD, REDUCED, ProtectionPoint
 from kvmha.policy.replica import PRIMARY
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
@@ -25,10 +26,13 @@ def judge_roles(
     """Yield what is wrong with the roles of this node's replicas; ``is_held`` tells whether kvmha has promoted one."""
     guests = {disk: guest for guest in snapshot.guests if guest.holds_disks for disk in guest.disks}
     for replica in replicas:
-        disk, guest = replica.resource, guests.get(replica.resource)
+        disk = replica.resource
+        guest = guests.get(replica.resource)
         if guest is None or guest.pending not in ("", "Monitoring"):
             continue
-        primaries = [here] * replica.is_promoted + [peer.name for peer in replica.peers if peer.role == PRIMARY]
+        primaries = ([here] if replica.is_promoted else []) + [
+            peer.name for peer in replica.peers if peer.role == PRIMARY
+        ]
         stray = next((node for node in primaries if node not in guest.nodes), "")
         place = "" if stray else f"on the node without {guest.name}"
         remedy = advise(f"drbdadm secondary {disk}", node=stray, place=place, condition="close what has it open, then")

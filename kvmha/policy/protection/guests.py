@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import (
     action_times,
     failover,
@@ -20,7 +22,6 @@ from kvmha.policy.protection.records import (
 )
 from kvmha.policy.run_state import ClusterGuest
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -70,12 +71,17 @@ def list_cluster_guests(snapshot: ClusterSnapshot) -> tuple[ClusterGuest, ...]:
         remarks.setdefault(failure.resource, []).append((failure.node, failure.reason))
     return tuple(
         ClusterGuest(
-            name=guest.name, nodes=guest.nodes, pending=guest.pending, is_lost=_is_lost(snapshot, guest),
-            is_failed=guest.is_failed, is_blocked=guest.is_blocked, has_failed_migration=guest.has_failed_migration,
+            name=guest.name,
+            nodes=guest.nodes,
+            pending=guest.pending,
+            is_lost=_is_lost(snapshot, guest),
+            is_failed=guest.is_failed,
+            is_blocked=guest.is_blocked,
+            has_failed_migration=guest.has_failed_migration,
             remark=run_state.find_remark(remarks.get(guest.name, ()), guest.nodes),
         )
         for guest in snapshot.guests
-    )  # fmt: skip
+    )
 
 
 def _is_lost(snapshot: ClusterSnapshot, guest: Resource) -> bool:
@@ -116,10 +122,13 @@ def _judge_guest(
     decided = action_times.time_of_decision(snapshot, action_times.time_to_detect_loss(snapshot))
     fenced = decided.plus(timing.TimeRange(least_s=fencing.least_s, usual_s=fencing.usual_s, most_s=fencing.most_s))
     recovery = timing.predict_guest_back(
-        guest.name, fenced, boot_s=guest.boot_s, start_timeout_s=guest.start_timeout_s,
+        guest.name,
+        fenced,
+        boot_s=guest.boot_s,
+        start_timeout_s=guest.start_timeout_s,
         start_s=action_times.expected_start_s(guest),
         lock_s=guest.lock_s,
-    )  # fmt: skip
+    )
     usual = round(recovery.back.usual_s, 1)
     within = None if guest.limit_s is None else usual <= guest.limit_s
     until = "until it answers" if guest.boot_s else "until it runs"

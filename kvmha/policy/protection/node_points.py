@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import (
     cold_start,
     failover,
@@ -21,7 +23,6 @@ from kvmha.policy.protection.records import (
 )
 from kvmha.remedy import advise, join, with_condition, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -56,13 +57,23 @@ NODE_REMEDIES = {
 
 def judge_nodes(snapshot: ClusterSnapshot) -> ProtectionPoint:
     """Say which nodes cannot run guests."""
-    problems, remedies = [], []
+    problems = []
+    remedies = []
     is_any_usable = any(node.is_usable for node in snapshot.members)
     for node in snapshot.nodes:
         state = (
-            "unclean" if node.is_unclean else "offline" if not node.is_online else "pending" if node.is_pending
-            else "in maintenance" if node.is_maintenance else "in standby" if node.is_standby else ""
-        )  # fmt: skip
+            "unclean"
+            if node.is_unclean
+            else "offline"
+            if not node.is_online
+            else "pending"
+            if node.is_pending
+            else "in maintenance"
+            if node.is_maintenance
+            else "in standby"
+            if node.is_standby
+            else ""
+        )
         if not state and node.attributes.get("shutdown", "0") != "0":
             state = "shutting down"
         state += ", and its fencing has failed" if node.is_unclean and node.has_failed_fencing else ""

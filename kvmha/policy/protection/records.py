@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import (
     run_state,
 )
 from kvmha.record import Record
 from kvmha.remedy import Remedy, remedies_of
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -16,11 +17,15 @@ if TYPE_CHECKING:
     from kvmha.policy.site_status import SiteStatus
 
 
-WELL, REDUCED, BAD, UNKNOWN = "well", "reduced", "bad", "unknown"
+WELL = "well"
+REDUCED = "reduced"
+BAD = "bad"
+UNKNOWN = "unknown"
 
 ROOM = "room"
 
-NOT_BACK, NOT_PROTECTED = "it would not come back", "not protected"
+NOT_BACK = "it would not come back"
+NOT_PROTECTED = "not protected"
 
 
 class ProtectionPoint(Record):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import (
     manual_bans,
     own_constraints,
@@ -26,7 +28,6 @@ from kvmha.policy.protection.records import (
 from kvmha.policy.run_state import ClusterGuest, LibvirtAnswers
 from kvmha.remedy import advise, join, with_remedy
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
@@ -85,10 +86,11 @@ def judge_apart(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
             continue
         there = placement.cluster_from_snapshot(snapshot)
         free = [
-            node.name for node in snapshot.members
+            node.name
+            for node in snapshot.members
             if not avoided & {resource.name for resource in snapshot.on(node.name)}
             and not placement.reasons_against(there, guest.name, node.name)
-        ]  # fmt: skip
+        ]
         if free:
             problem = f"{guest.name} and {beside[0]} should run apart, and both run on {guest.nodes[0]}"
             problems.append(with_remedy(problem, advise(f"kvmha migrate {guest.name} {free[0]}", "separates them")))
@@ -105,7 +107,8 @@ def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[
     own.sort(key=lambda each: each.is_over(now))
     if own:
         message = "; ".join(f"{each.resource or 'an unused disk'}: {each.describe(now)}" for each in own[:3])
-        message += " ..." * (len(own) > 3)
+        if len(own) > 3:
+            message += " ..."
         guests = _select_guests(snapshot, (each.resource for each in own))
         point = ProtectionPoint(name="constraints", level=WELL, said=message, guests=guests)
         yield (
@@ -220,8 +223,9 @@ def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answ
         return point
     remedies = [advise(f"kvmha log --guest {broken[0]}", "shows why")] if broken else []
     remedies += [_advise_clearing(snapshot, broken[0])] if broken and not twice else []
-    for domain, node in _list_second_copies(twice[0], answers)[:1] if twice else ():
-        destroy = advise(("virsh", "destroy", domain), node=node)
-        remedies = ["at once, " + destroy, "then check the guest's file systems"]
+    if twice:
+        for domain, node in _list_second_copies(twice[0], answers)[:1]:
+            destroy = advise(("virsh", "destroy", domain), node=node)
+            remedies = ["at once, " + destroy, "then check the guest's file systems"]
     is_unwatched = any(resource.is_blocked for resource in as_watched(snapshot, answers).resources)
     return point.replace(level=BAD if twice or is_unwatched else REDUCED, remedy=join("; ", filter(None, remedies)))

@@ -23,7 +23,23 @@ from kvmha.policy.quorum.votes import (
 )
 
 __all__ = [
-    "FFSPLIT", "HIGHEST", "LMS", "LOWEST", "Part", "PartVerdict", "QuorumRules", "QuorumSettings",
-    "SplitJudgement", "Voter", "VotingDevice", "apply_last_man_standing", "choose_part_for_device",
-    "effective_rules", "judge_split", "part_after_boot", "recalculate_quorum", "votes_of_device", "whole_cluster",
-]  # fmt: skip
+    "FFSPLIT",
+    "HIGHEST",
+    "LMS",
+    "LOWEST",
+    "Part",
+    "PartVerdict",
+    "QuorumRules",
+    "QuorumSettings",
+    "SplitJudgement",
+    "Voter",
+    "VotingDevice",
+    "apply_last_man_standing",
+    "choose_part_for_device",
+    "effective_rules",
+    "judge_split",
+    "part_after_boot",
+    "recalculate_quorum",
+    "votes_of_device",
+    "whole_cluster",
+]

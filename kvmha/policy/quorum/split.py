@@ -6,6 +6,8 @@ tells the two apart, and with expected_votes below what there are; both are said
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.quorum.votes import (
     Part,
     QuorumRules,
@@ -20,7 +22,6 @@ from kvmha.policy.quorum.votes import (
 )
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 

@@ -7,15 +7,17 @@ corosync-qnetd(8)).
 from __future__ import annotations
 
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-LOWEST, HIGHEST = "lowest", "highest"
-FFSPLIT, LMS = "ffsplit", "lms"
+LOWEST = "lowest"
+HIGHEST = "highest"
+FFSPLIT = "ffsplit"
+LMS = "lms"
 
 
 class Voter(Record):
@@ -100,7 +102,8 @@ def effective_rules(settings: QuorumSettings) -> QuorumRules:
     """Return the settings as corosync applies them (votequorum_readconfig)."""
     voters = tuple(sorted(settings.voters, key=lambda voter: voter.nodeid))
     total = sum(voter.votes for voter in voters)
-    device, notes = settings.device, []
+    device = settings.device
+    notes = []
     device_votes = 0
     if device is not None:
         device_votes = max(len(voters) - 1, 0) if device.votes is None else device.votes
@@ -220,9 +223,14 @@ def recalculate_quorum(held: QuorumRules, part: Part, members: Iterable[str], *,
     if held.two_node and len(chosen) + bool(device_votes) <= 2:
         quorum = 1
     changed = part.replace(
-        members=chosen, previous=part.members, expected=expected, votes=votes, quorum=quorum,
-        has_device=bool(device_votes), by_tie_breaker=False,
-    )  # fmt: skip
+        members=chosen,
+        previous=part.members,
+        expected=expected,
+        votes=votes,
+        quorum=quorum,
+        has_device=bool(device_votes),
+        by_tie_breaker=False,
+    )
     return _decide_quorum(held, changed)
 
 
@@ -245,7 +253,9 @@ def _decide_quorum(rules: QuorumRules, part: Part) -> Part:
     """Return the part with its quorum decided (are_we_quorate)."""
     if part.is_waiting and part.votes != part.expected:
         return part.replace(is_quorate=False)
-    is_quorate, reference, by_tie = part.votes >= part.quorum, part.reference, False
+    is_quorate = part.votes >= part.quorum
+    reference = part.reference
+    by_tie = False
     ids = [rules.voter(name).nodeid for name in part.members]
     if is_quorate:
         reference = max(ids) if rules.tie_breaker == HIGHEST else min(ids)

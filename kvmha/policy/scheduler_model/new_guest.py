@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.placement.admission import judge_admission, move_guest
 from kvmha.policy.placement.host_fit import reasons_against
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.placement.hosts_and_guests import GuestDemand, PlacementCluster, PlacementReason
 

@@ -13,17 +13,22 @@ pcmk_sched_primitive.c; pe_can_fence), each held against crm_simulate by tests/l
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot, Node, Resource
 from kvmha.policy.scheduler_model.scores import Scores
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-STOP, FREEZE, IGNORE, DEMOTE = "stop", "freeze", "ignore", "demote"
+STOP = "stop"
+FREEZE = "freeze"
+IGNORE = "ignore"
+DEMOTE = "demote"
 
-UNMANAGED, BLOCKED = "unmanaged", "blocked"
+UNMANAGED = "unmanaged"
+BLOCKED = "blocked"
 
 
 class Expectation(Record):
@@ -257,7 +262,8 @@ class _Scheduler:
 
     def needs(self, resource: Resource) -> dict[str, int]:
         """Return what a resource takes with all that must run where it does and has no place yet."""
-        members, waiting = {resource.name}, [resource.name]
+        members = {resource.name}
+        waiting = [resource.name]
         while waiting:
             name = waiting.pop()
             for pairing in (*self.scores.followed(name), *self.scores.followers(name)):

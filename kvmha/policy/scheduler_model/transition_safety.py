@@ -9,16 +9,21 @@ member of it.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.cluster_snapshot import FENCING, PRIMARY, ClusterSnapshot
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from kvmha.policy.scheduler_model import Expectation
 
-FENCE, STOP, START, MIGRATE_TO, MIGRATE_FROM = "fence", "stop", "start", "migrate_to", "migrate_from"
+FENCE = "fence"
+STOP = "stop"
+START = "start"
+MIGRATE_TO = "migrate_to"
+MIGRATE_FROM = "migrate_from"
 
 
 class Step(Record):
@@ -36,9 +41,11 @@ class Unsafe(AssertionError):
 def steps_of(snapshot: ClusterSnapshot, found: Expectation) -> tuple[Step, ...]:
     """Return the steps of an expectation in an order in which they are safe: fence, stop, start."""
     steps = [Step(act=FENCE, node=node) for node in found.fenced]
-    stops, starts = [], []
+    stops = []
+    starts = []
     for resource in snapshot.resources:
-        before, after = set(resource.nodes), set(found.places.get(resource.name, ()))
+        before = set(resource.nodes)
+        after = set(found.places.get(resource.name, ()))
         gone = sorted(before - after - set(found.fenced))
         new = sorted(after - before)
         is_moved = resource.is_movable and len(gone) == 1 and len(new) == 1 and not resource.is_clone

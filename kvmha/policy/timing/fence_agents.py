@@ -24,9 +24,13 @@ WATCHDOG_COUNTED_SINCE = (2, 1, 6)
 (its ChangeLog; fenced_remote.c: get_op_total_timeout)."""
 
 AGENT_DEFAULTS = {
-    "delay": 0.0, "login_timeout": 5.0, "power_timeout": 20.0, "power_wait": 0.0, "retry_on": 1.0,
+    "delay": 0.0,
+    "login_timeout": 5.0,
+    "power_timeout": 20.0,
+    "power_wait": 0.0,
+    "retry_on": 1.0,
     "stonith_status_sleep": 1.0,
-}  # fmt: skip
+}
 """fence-agents' library, where an agent's metadata says nothing else."""
 
 AGENT_NUMBERS = (*AGENT_DEFAULTS, "shell_timeout")
@@ -77,11 +81,13 @@ def agent_times(
             chain=f"{_describe_delay(delay)}login_timeout {login:g} + power_wait {wait:g} = {most:g} s, and no look",
         )
     queries_s = limit * (times["stonith_status_sleep"] + look_s)
-    steps, steps_text = wait + queries_s, f"power_wait {wait:g} + power_timeout {limit:g}"
+    steps = wait + queries_s
+    steps_text = f"power_wait {wait:g} + power_timeout {limit:g}"
     if queries_s != limit:
         steps_text += f" looks of {queries_s / limit:.1f} s"
     least = delay + wait + FENCE_CALL_S
-    most, chain = delay + login + steps, f"{_describe_delay(delay)}login_timeout {login:g} + off ({steps_text})"
+    most = delay + login + steps
+    chain = f"{_describe_delay(delay)}login_timeout {login:g} + off ({steps_text})"
     if action == "reboot":
         tries = int(times["retry_on"])
         most += tries * steps

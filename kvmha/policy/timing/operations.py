@@ -10,8 +10,12 @@ import math
 
 from kvmha.record import Record
 
-START_FLOOR, STOP_FLOOR, MONITOR, MIGRATE_TO_FLOOR, MIGRATE_FROM = 90, 90, 30, 120, 60
-"""What ocf:kvmha:VirtualDomain advertises, which is enough for a guest of a few GiB."""
+# What ocf:kvmha:VirtualDomain advertises, which is enough for a guest of a few GiB.
+START_FLOOR = 90
+STOP_FLOOR = 90
+MONITOR = 30
+MIGRATE_TO_FLOOR = 120
+MIGRATE_FROM = 60
 
 START_BASE_S = 60.0
 """libvirt waits half a minute for a new QEMU, and the agent as long as 20 s for a libvirt that restarts."""
@@ -94,7 +98,9 @@ def copy_rounds(
     Each round copies what was written during the one before: with r = written / sent per second, n rounds take
     memory / speed * (1 - r^n) / (1 - r). ``throttle`` is the share of its time that the guest loses.
     """
-    left, seconds, ratio = memory, 0.0, dirty * (1 - throttle) / speed
+    left = memory
+    seconds = 0.0
+    ratio = dirty * (1 - throttle) / speed
     for number in range(1, MAX_ROUNDS + 1):
         took = left / speed
         seconds += took

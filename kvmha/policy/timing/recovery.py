@@ -13,18 +13,21 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.timing.totem import QuorumDeviceTimes, Totem
 
-DECIDE_LEAST_S, DECIDE_USUAL_S, DECIDE_MOST_S = 0.1, 1.0, 3.0
-"""From the new membership to the request for fencing: a new coordinator is elected, nodes join, the scheduler runs.
-Without a transition-delay it is 1.1 s more often than not, else 0.1 s. Measured in the lab with Pacemaker 2.1.5: see
-docs/recovery-time.md."""
+# From the new membership to the request for fencing: a new coordinator is elected, nodes join, the scheduler runs.
+# Without a transition-delay it is 1.1 s more often than not, else 0.1 s. Measured in the lab with Pacemaker 2.1.5: see
+# docs/recovery-time.md.
+DECIDE_LEAST_S = 0.1
+DECIDE_USUAL_S = 1.0
+DECIDE_MOST_S = 3.0
 
 TRANSITION_DELAY_MS = 250
 """transition-delay as the templates set it. While corosync forms a new membership it takes no message, and Pacemaker
 sends its own again 0.21 s later or a little more (crm_cs_flush in lib/cluster/cpg.c). If the loss is not recorded when
 Pacemaker wants to decide, it sleeps for a second (do_pe_invoke_callback in daemons/controld)."""
 
-START_LEAST_S, START_USUAL_S = 0.3, 1.0
-"""From the word that the node is fenced to a QEMU process of the guest, on a node with nothing else to do."""
+# From the word that the node is fenced to a QEMU process of the guest, on a node with nothing else to do.
+START_LEAST_S = 0.3
+START_USUAL_S = 1.0
 
 
 class TimeRange(Record):
@@ -55,7 +58,8 @@ class TimeRange(Record):
         )
 
     def __str__(self) -> str:
-        least, most = f"{self.least_s:.1f}", f"{self.most_s:.1f}"
+        least = f"{self.least_s:.1f}"
+        most = f"{self.most_s:.1f}"
         return f"{most} s" if least == most else f"{least} to {most} s"
 
 
@@ -95,11 +99,13 @@ def detect_loss(totem: Totem, device: QuorumDeviceTimes | None = None) -> tuple[
     as it rests there; then the others wait for the whole consensus. A quorum device with ffsplit gives no vote while
     the dead node's connection counts as alive: between 0.5 and 1.5 heartbeats after its last one.
     """
-    least, most = (totem.lost_ms - totem.hold) / 1000.0, totem.lost_ms / 1000.0
+    least = (totem.lost_ms - totem.hold) / 1000.0
+    most = totem.lost_ms / 1000.0
     chain = totem.lost_chain
     if device is not None:
         forgotten = device.forgotten_ms / 1000.0
-        least, most = max(least, (device.forgotten_ms - device.heartbeat) / 1000.0), max(most, forgotten)
+        least = max(least, (device.forgotten_ms - device.heartbeat) / 1000.0)
+        most = max(most, forgotten)
         chain += f"; {device.chain}"
     return TimeRange(least_s=least, usual_s=(least + most) / 2, most_s=most), chain
 

@@ -8,16 +8,23 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
-TOKEN_MS, COEFFICIENT_MS, CONSENSUS_FACTOR = 3000, 650, 1.2
-RETRANSMITS, JOIN_MS, MERGE_MS, PONG_COUNT = 4, 50, 200, 2
+TOKEN_MS = 3000
+COEFFICIENT_MS = 650
+CONSENSUS_FACTOR = 1.2
+RETRANSMITS = 4
+JOIN_MS = 50
+MERGE_MS = 200
+PONG_COUNT = 2
 
 HOLD_MS = 30
 """totem.hold as the templates set it, well below transition-delay. In the lab an idle corosync took 1.9 % of a
 processor with it, and 1.1 % with its own choice of 237 ms."""
 
-QDEVICE_TIMEOUT_MS, QDEVICE_SYNC_MS = 10_000, 30_000
-HEARTBEAT_SHARE, DPD_FACTOR = 0.8, 1.5
-"""qdevice sends a heartbeat after 0.8 of quorum.device.timeout, and qnetd gives a client up after 1.5 heartbeats."""
+QDEVICE_TIMEOUT_MS = 10_000
+QDEVICE_SYNC_MS = 30_000
+# qdevice sends a heartbeat after 0.8 of quorum.device.timeout, and qnetd gives a client up after 1.5 heartbeats.
+HEARTBEAT_SHARE = 0.8
+DPD_FACTOR = 1.5
 
 
 class KnetLink(Record):

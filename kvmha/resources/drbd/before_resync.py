@@ -51,7 +51,8 @@ def peers_to_keep_apart(agent: Agent, resource: str) -> dict[str, str]:
     """
     if not agent.values.get("stale_data_guard", True):
         return {}
-    host, conf = agent.host, str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
+    host = agent.host
+    conf = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
     account = peer_data_store.read(host, resource)
     reasons = {peer.name: _divergence(host, resource, peer.name, conf, is_target=False) for peer in account.peers}
     return {name: reason for name, reason in reasons.items() if reason}
@@ -127,7 +128,8 @@ def main() -> NoReturn:
 def run(arguments: list[str], environ: Mapping[str, str], host: Host) -> int:
     """Handle one call, and return the exit code."""
     report = Report(agent="drbd-before-resync", instance=environ.get("DRBD_RESOURCE", "?"))
-    resource, peer = environ.get("DRBD_RESOURCE", ""), handler_call.peer_of(environ)
+    resource = environ.get("DRBD_RESOURCE", "")
+    peer = handler_call.peer_of(environ)
     if not resource or not peer:
         report.log("DRBD did not name the resource and the peer (DRBD_RESOURCE, DRBD_PEER)", warning=True)
         return REFUSED

@@ -177,7 +177,8 @@ def main(act: str) -> NoReturn:
 
 def run(act: str, arguments: list[str], environ: Mapping[str, str], host: Host) -> int:
     """Handle one call, and return the exit code."""
-    resource, peer = environ.get("DRBD_RESOURCE", ""), peer_of(environ)
+    resource = environ.get("DRBD_RESOURCE", "")
+    peer = peer_of(environ)
     seconds = float(arguments[0]) if arguments[:1] and arguments[0].isdigit() else TIMEOUT
     params = {"drbd_resource": resource, "drbdconf": environ.get("DRBD_CONF", ""), "peer": peer}
     call = HandlerCall(OcfEnv(action="monitor", instance=resource or "?", params=params, timeout=seconds), host)

@@ -92,19 +92,20 @@ class FencingQueue:
     def list_open(self) -> list[Request]:
         """Return the requests that this handler has to answer, and remove those whose time is over."""
         self._others = {}
-        for name in () if self._is_alone else self._host.list_names(f"{state_file.FOLDER}/{self._folder}"):
-            values = state_file.read(self._host, self._folder, name)
-            if name == self._own_name or name.endswith(".new") or "deadline" not in values:
-                continue
-            if float(values["deadline"]) < self._host.now():
-                self._remove(name)
-            elif "code" not in values:
-                self._others[name] = Request(
-                    resource=values["resource"],
-                    is_promoted="promoted" in values,
-                    started_at=float(values["started_at"]),
-                    deadline=float(values["deadline"]),
-                )
+        if not self._is_alone:
+            for name in self._host.list_names(f"{state_file.FOLDER}/{self._folder}"):
+                values = state_file.read(self._host, self._folder, name)
+                if name == self._own_name or name.endswith(".new") or "deadline" not in values:
+                    continue
+                if float(values["deadline"]) < self._host.now():
+                    self._remove(name)
+                elif "code" not in values:
+                    self._others[name] = Request(
+                        resource=values["resource"],
+                        is_promoted="promoted" in values,
+                        started_at=float(values["started_at"]),
+                        deadline=float(values["deadline"]),
+                    )
         return [self._own, *self._others.values()]
 
     def answer(self, codes: Mapping[Request, int]) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.peer_data import BEHIND, PARTED
@@ -12,7 +14,6 @@ from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration, generation
 from kvmha.tools.pacemaker import promotion_constraints
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.peer_data import PeerDataAccount
@@ -42,7 +43,8 @@ class LocalReplica:
     @property
     def side(self) -> SplitReplica:
         """This node's replica as its peers read it."""
-        replica, stored = self.replica, self.known
+        replica = self.replica
+        stored = self.known
         changed_kib = [
             sum(volume.out_of_sync_kib or 0 for volume in peer.volumes)
             for peer in replica.peers

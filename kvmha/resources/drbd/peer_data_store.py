@@ -45,13 +45,18 @@ def try_to_read(host: Host, resource: str) -> tuple[PeerDataAccount, str]:
 
 def parse(text: str) -> PeerDataAccount:
     """Return the knowledge in lines such as ``peer n2 equal Primary 1795404733.4 0 0``; other lines are ignored."""
-    life, role, since, accepted = "", "Unknown", 0.0, 0.0
+    life = ""
+    role = "Unknown"
+    since = 0.0
+    accepted = 0.0
     peers = []
     for line in text.split("\n"):
         fields = line.split()
         if fields[:1] == ["node"] and len(fields) == 5:
-            life, role = fields[1] if fields[1] != UNKNOWN else "", fields[2]
-            since, accepted = _parse_time(fields[3]), _parse_time(fields[4])
+            life = fields[1] if fields[1] != UNKNOWN else ""
+            role = fields[2]
+            since = _parse_time(fields[3])
+            accepted = _parse_time(fields[4])
         elif fields[:1] == ["peer"] and len(fields) in (6, 7):
             peers.append(
                 PeerKnowledge(
@@ -84,7 +89,7 @@ def render(account: PeerDataAccount) -> str:
         for peer in account.peers
     ]
     lines += [f"{FENCED} {peer.name}" for peer in account.peers if peer.is_fenced]
-    return "\n".join(lines + [RESTING] * account.is_resting) + "\n"
+    return "\n".join(lines + ([RESTING] if account.is_resting else [])) + "\n"
 
 
 def accept_loss(host: Host, resource: str, peers: tuple[str, ...], *, life: str, now: float) -> None:

@@ -50,7 +50,8 @@ def promote_replica(
     """
     resource = replica_state.resource_name(agent)
     started_at = agent.host.now()
-    is_single_primary, reason = bool(beside), ""
+    is_single_primary = bool(beside)
+    reason = ""
     while True:
         state = replica_state.gather_state(agent, resource, asks_cluster=True)
         if state is None:
@@ -128,19 +129,25 @@ def _record_refusal(agent: Agent, state: ReplicaState, reason: str) -> None:
     if not agent.values.get("stale_data_guard", True):
         return
     inputs: dict[str, Any] = {
-        "replica": state.replica, "known": state.known, "nodes": state.nodes,
+        "replica": state.replica,
+        "known": state.known,
+        "nodes": state.nodes,
         "has_quorum": state.words.get("quorum") == "yes",
-    }  # fmt: skip
+    }
     if promotion.why_not_promote(**inputs) != reason:
         return
     from kvmha import decision_journal
 
     resource = replica_state.resource_name(agent)
     decision_journal.record(
-        agent.host, "promote", inputs, reason,
-        subject=f"promote {resource}", summary=f"not promoted: {reason}",
+        agent.host,
+        "promote",
+        inputs,
+        reason,
+        subject=f"promote {resource}",
+        summary=f"not promoted: {reason}",
         guests=(agent.env.instance.partition(":")[0],),
-    )  # fmt: skip
+    )
 
 
 def _try_promote(agent: Agent, state: ReplicaState, beside: str) -> str:

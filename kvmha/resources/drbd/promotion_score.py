@@ -35,7 +35,8 @@ NONE = "-"
 
 def compute_score(agent: Agent, resource: str, state: ReplicaState) -> PromotionScore:
     """Return the promotion score of the replica in its current state."""
-    replica, knowledge = state.replica, state.known
+    replica = state.replica
+    knowledge = state.known
     scores = parse_scores(str(agent.values.get("adjust_master_score", "")))
     score = promotion.score_replica(
         replica,
@@ -100,7 +101,8 @@ def _delays_fall(agent: Agent, resource: str, state: ReplicaState, score: Promot
     The peers' monitors report that disk too, within one interval. Such a report makes Pacemaker plan again, and between
     the migration of the Primary role and that of the guest it then restarts the guest.
     """
-    written, stored_since = state.words.get("score", ""), state.words.get("falling", "")
+    written = state.words.get("score", "")
+    stored_since = state.words.get("falling", "")
     is_lower = score.value is not None and written.isdigit() and score.value < int(written)
     now = agent.host.now()
     since = (stored_since or str(int(now))) if agent.env.is_plain_clone and _has_lost_disk(state) and is_lower else ""
@@ -118,7 +120,9 @@ def _delays_rise(agent: Agent, resource: str, state: ReplicaState, score: Promot
     Pacemaker restarts a guest whose source has become the better node during its migration. It completes none of them
     before all migrations that are under way have ended.
     """
-    written, until, now = state.words.get("score", ""), state.words.get("low_until", ""), agent.host.now()
+    written = state.words.get("score", "")
+    until = state.words.get("low_until", "")
+    now = agent.host.now()
     if not agent.env.is_plain_clone:
         return False
     if _has_lost_disk(state) or (until and agent.host.list_names(DUAL_PRIMARY_MARKS)):
@@ -138,7 +142,8 @@ def _has_lost_disk(state: ReplicaState) -> bool:
 
 def _write_score(agent: Agent, resource: str, score: PromotionScore, *, compares: bool) -> bool:
     """Write the score, with ``compares`` only if the cluster has another; return false if it has to be repeated."""
-    attribute, value = score_attribute(agent, resource), "" if score.value is None else str(score.value)
+    attribute = score_attribute(agent, resource)
+    value = "" if score.value is None else str(score.value)
     limit = min(LIMIT, agent.time_left() / 3 + 0.1)
     try:
         if not compares or attribute.read(agent.host, timeout=limit) != value:

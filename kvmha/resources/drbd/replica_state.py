@@ -114,7 +114,9 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
             nodes = cluster_nodes.gather_shared_nodes(agent, replica, previous)
         else:
             nodes = cluster_nodes.gather_recent_nodes(agent, replica)
-    life, trouble, went_on = stored_values["life"], "", False
+    life = stored_values["life"]
+    trouble = ""
+    went_on = False
     if peer_data.needs_generation(previous, replica, life):
         try:
             went_on = _has_own_data(agent, resource)

@@ -124,7 +124,8 @@ def main() -> NoReturn:
 def run(environ: Mapping[str, str], host: Host) -> int:
     """Handle one call. DRBD ignores the exit code (drbd.conf(5))."""
     report = Report(agent="drbd-split-brain", instance=environ.get("DRBD_RESOURCE", "?"))
-    resource, peer = environ.get("DRBD_RESOURCE", ""), handler_call.peer_of(environ)
+    resource = environ.get("DRBD_RESOURCE", "")
+    peer = handler_call.peer_of(environ)
     if not resource or not peer:
         report.log("DRBD did not name the resource and the peer (DRBD_RESOURCE, DRBD_PEER)", warning=True)
         return 1

@@ -23,8 +23,9 @@ POLL = 0.2
 RESERVE = 5.0
 """Seconds kept at the end of a start for the score and the recorded peer data."""
 
-STEP_TIMED_OUT, NO_METADATA = "did not terminate within", "No valid meta data found"
-"""drbdadm's messages (drbd-utils 9.22) about a step that took too long, and a disk without DRBD's metadata."""
+# drbdadm's messages (drbd-utils 9.22) about a step that took too long, and a disk without DRBD's metadata.
+STEP_TIMED_OUT = "did not terminate within"
+NO_METADATA = "No valid meta data found"
 
 
 def start_replica(agent: Agent) -> int:
@@ -118,11 +119,12 @@ def _run_drbdadm(agent: Agent, resource: str, argv: tuple[str, ...]) -> None:
 def _wait_for_devices(agent: Agent, resource: str, drbd_configuration: Configuration) -> None:
     """Wait until udev has made the devices under their configured names."""
     own_host = drbd_configuration.host(replica_state.own_node_name(agent))
-    for path in own_host.devices if own_host else ():
-        while not agent.host.exists(path):
-            if not agent.time_left(RESERVE):
-                raise OcfError(codes.ERR_GENERIC, f"{resource}: up, but its device {path} has not appeared")
-            agent.host.sleep(POLL)
+    if own_host:
+        for path in own_host.devices:
+            while not agent.host.exists(path):
+                if not agent.time_left(RESERVE):
+                    raise OcfError(codes.ERR_GENERIC, f"{resource}: up, but its device {path} has not appeared")
+                agent.host.sleep(POLL)
 
 
 def _wait_for_disk(agent: Agent, resource: str) -> None:

@@ -21,7 +21,8 @@ VERSIONS = ("require_drbd_module_version_ge", "require_drbd_module_version_lt")
 def parameter_errors(agent: Agent) -> list[str]:
     """Return error messages about the parameters."""
     errors = []
-    resource, scores = agent.param("drbd_resource"), agent.param("adjust_master_score")
+    resource = agent.param("drbd_resource")
+    scores = agent.param("adjust_master_score")
     if any(letter.isspace() or letter == "/" for letter in resource) or resource.startswith("-"):
         errors.append(f'drbd_resource="{resource}" is not the name of a DRBD resource')
     if not agent.param("drbdconf").startswith("/"):

@@ -17,8 +17,9 @@ PROBE_ENDS = (0.25, 0.5, 1.0)
 CONFLICT_WAIT = 0.5
 """Seconds for which a monitor listens for another owner."""
 
-GATEWAY_TRIES, GATEWAY_WAIT = 3, 0.4
-"""Requests to a gateway, and seconds for each of them."""
+# Requests to a gateway, and seconds for each of them.
+GATEWAY_TRIES = 3
+GATEWAY_WAIT = 0.4
 
 ANNOUNCE_RESERVE = 2.0
 """Seconds of an action that announcements may not use."""

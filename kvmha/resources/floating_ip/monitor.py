@@ -73,7 +73,8 @@ def judge_address(agent: FloatingIP, places: tuple[Address, ...], record: dict[s
 
 def _monitor_absent(agent: FloatingIP, ip: str) -> int:
     """Return the exit code for an address that is not here; what this resource started earlier must be gone too."""
-    earlier, earlier_namespace = agent.earlier_ip(), agent.earlier_namespace()
+    earlier = agent.earlier_ip()
+    earlier_namespace = agent.earlier_namespace()
     reason = _why_still_here(agent, earlier, "ip was changed") if earlier else None
     if not reason and earlier_namespace and agent.enter_namespace(earlier_namespace):
         reason = _why_still_here(agent, ip, f"it was started in network_namespace={earlier_namespace}")
@@ -91,7 +92,8 @@ def _why_still_here(agent: FloatingIP, ip: str, cause: str) -> str | None:
 
 def _why_doubtful(places: tuple[Address, ...]) -> str | None:
     """Return why the node cannot or should not use the address, whatever the parameters say."""
-    place, name = places[0], rtnetlink.name_of
+    place = places[0]
+    name = rtnetlink.name_of
     for other in places:
         if other.is_duplicate:
             return f"{other.address} on {name(other.index)} is in use by another machine (duplicate address detection)"
@@ -103,7 +105,8 @@ def _why_doubtful(places: tuple[Address, ...]) -> str | None:
 
 def _why_misplaced(agent: FloatingIP, place: Address, link: Link, record: dict[str, str]) -> str | None:
     """Return an error if the address is on another link than configured or started on; a renamed link is fine."""
-    nic, prefix = agent.nic, agent.param("cidr_netmask")
+    nic = agent.nic
+    prefix = agent.param("cidr_netmask")
     # Without any parameter, as when the cluster has lost its record, the state file counts.
     is_same_nic = record.get("nic", "") == nic or not agent.param("ip")
     was_here = record.get("index") == str(link.index) and is_same_nic
@@ -140,7 +143,8 @@ def _judge_trouble(
     agent: FloatingIP, place: Address, record: dict[str, str], policy: str, reason: str
 ) -> tuple[int, str]:
     """Return exit code and reason for a lost link or gateway: degraded within link_grace, then as the policy says."""
-    code, grace = _exit_code_of(agent.param(policy)), float(agent.param("link_grace"))
+    code = _exit_code_of(agent.param(policy))
+    grace = float(agent.param("link_grace"))
     if code != codes.ERR_GENERIC or not grace or agent.env.action == "start" or agent.env.is_probe:
         return code, reason
     now = agent.host.now()
@@ -182,7 +186,8 @@ def _remark(agent: FloatingIP, place: Address, link: Link, lower: tuple[Link, ..
         dead = network_links.dead_members(link, lower)
         if dead:
             return f"{place.address} works, but {dead[0]}"
-    nic, label = agent.nic, agent.param("iflabel")
+    nic = agent.nic
+    label = agent.param("iflabel")
     if nic and not _is_named(link, nic):
         return f"{place.address}: its link nic={nic} is called {link.name} now"
     if label and not place.label.endswith(f":{label}"):
@@ -192,7 +197,8 @@ def _remark(agent: FloatingIP, place: Address, link: Link, lower: tuple[Link, ..
 
 def _announce(agent: FloatingIP, place: Address, record: dict[str, str]) -> None:
     """Announce the address as arp_count_refresh says, and at least once for announce_time after a start."""
-    count, started = agent.param("arp_count_refresh"), _parse_seconds(record.get("started", ""))
+    count = agent.param("arp_count_refresh")
+    started = _parse_seconds(record.get("started", ""))
     if started is not None and 0 <= agent.host.now() - started < agent.param("announce_time"):
         count = max(count, 1)
     if count:

@@ -15,7 +15,8 @@ def find_paths(agent: FloatingIP, name: str) -> list[str]:
     A namespace whose name was deleted exists, with the address, as long as processes are in it; another one may have
     been made under the same name since.
     """
-    named_path, record = netns.path_of(name), agent.read_record()
+    named_path = netns.path_of(name)
+    record = agent.read_record()
     recorded_identity = record.get("namespace_id", "") if record.get("namespace") == name else ""
     try:
         present_identity = netns.identity(named_path)

@@ -22,19 +22,22 @@ POLL = 0.05
 NEGOTIATION = 5.0
 """Seconds that a network card has for its carrier after it was set up."""
 
-ADD_TIME, LAST_CHECK = 0.003, 0.0002
-"""Seconds at the end of duplicate_wait in which the address is added, and for an answer that came meanwhile."""
+# Seconds at the end of duplicate_wait in which the address is added, and for an answer that came meanwhile.
+ADD_TIME = 0.003
+LAST_CHECK = 0.0002
 
 LATE_ANSWER = 0.115
 """Seconds for which a start still listens for another owner after it has added the address."""
 
-SERVICE_POLL, SERVICE_RESERVE = 0.2, 5.0
-"""Seconds between two probes of the service, and seconds of the start that are kept if it does not answer."""
+# Seconds between two probes of the service, and seconds of the start that are kept if it does not answer.
+SERVICE_POLL = 0.2
+SERVICE_RESERVE = 5.0
 
 
 def start_address(agent: FloatingIP) -> int:
     """Configure the address and return the exit code. Raises OcfError, and then leaves no address behind."""
-    address, earlier = agent.ip, agent.earlier_ip()
+    address = agent.ip
+    earlier = agent.earlier_ip()
     if earlier:
         stop.remove_addresses(agent, [earlier])
     places = agent.places(address)
@@ -148,7 +151,8 @@ def _record_start(agent: FloatingIP, link: Link) -> None:
 def choose_link(agent: FloatingIP, text: str) -> tuple[Link, int]:
     """Return the link and prefix length: the parameters, or those of the smallest network with the address."""
     address = rtnetlink.pack_address(text) or b""
-    nic, prefix = agent.nic, agent.param("cidr_netmask")
+    nic = agent.nic
+    prefix = agent.param("cidr_netmask")
     link = rtnetlink.link_named(nic) if nic else None
     if nic and link is None:
         raise OcfError(codes.ERR_GENERIC, f"no such link: nic={nic}")
@@ -285,6 +289,7 @@ def _finish_start(agent: FloatingIP, address: str) -> None:
             agent.host.run(*argv, timeout=stop.clean_up_timeout(agent), ok=(0, 2))
         except CommandError as error:
             agent.report.log(f"{address}: cannot set its address label: {error}", warning=True)
-    for place in rtnetlink.places(address) if agent.param("lvs_support") else ():
-        if agent.is_parked(place):
-            agent.host.run(*ip.delete_argv(place, "lo"), timeout=stop.change_timeout(agent), ok=None)
+    if agent.param("lvs_support"):
+        for place in rtnetlink.places(address):
+            if agent.is_parked(place):
+                agent.host.run(*ip.delete_argv(place, "lo"), timeout=stop.change_timeout(agent), ok=None)

@@ -10,8 +10,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.floating_ip import FloatingIP
 
-NAME_LIMIT, ALTNAME_LIMIT = 15, 127
-"""Characters of a link's name and of an alternative one (IFNAMSIZ and ALTIFNAMSIZ in linux/if.h, less the NUL)."""
+# Characters of a link's name and of an alternative one (IFNAMSIZ and ALTIFNAMSIZ in linux/if.h, less the NUL).
+NAME_LIMIT = 15
+ALTNAME_LIMIT = 127
 
 UNSUPPORTED = {
     "clusterip_hash": "one address on several nodes at a time (the kernel's CLUSTERIP target has gone)",
@@ -40,7 +41,8 @@ def parameter_errors(agent: FloatingIP) -> list[str]:
 
 
 def _zone_errors(agent: FloatingIP, zone: str) -> list[str]:
-    text, nic = agent.param("ip"), agent.param("nic")
+    text = agent.param("ip")
+    nic = agent.param("nic")
     if "%" in text and (":" not in text or not zone):
         return [f'ip="{text}" names no link after % (such as fe80::1%br0, for IPv6)']
     # Each may be an alternative name of the other.
@@ -50,7 +52,9 @@ def _zone_errors(agent: FloatingIP, zone: str) -> list[str]:
 
 def _address_errors(agent: FloatingIP, address: bytes) -> list[str]:
     errors = []
-    text, prefix, bits = network_links.split_zone(agent.param("ip"))[0], agent.param("cidr_netmask"), 8 * len(address)
+    text = network_links.split_zone(agent.param("ip"))[0]
+    prefix = agent.param("cidr_netmask")
+    bits = 8 * len(address)
     if not can_be_taken_over(address):
         errors.append(f'ip="{text}" is not an address that a node can take over')
     if prefix is not None and prefix > bits:
@@ -62,7 +66,9 @@ def _address_errors(agent: FloatingIP, address: bytes) -> list[str]:
 
 def _name_errors(agent: FloatingIP) -> list[str]:
     errors = []
-    nic, label, namespace = agent.nic, agent.param("iflabel"), agent.param("network_namespace")
+    nic = agent.nic
+    label = agent.param("iflabel")
+    namespace = agent.param("network_namespace")
     if nic and (len(nic.encode()) > ALTNAME_LIMIT or any(letter.isspace() or letter in "/:" for letter in nic)):
         errors.append(
             f'nic="{nic}" is not a link name of at most {NAME_LIMIT} characters, or an alternative name of at most '
@@ -76,7 +82,9 @@ def _name_errors(agent: FloatingIP) -> list[str]:
 
 
 def _family_errors(agent: FloatingIP, address: bytes) -> list[str]:
-    broadcast, lifetime, version = agent.param("broadcast"), agent.param("preferred_lft"), _ip_version(address)
+    broadcast = agent.param("broadcast")
+    lifetime = agent.param("preferred_lft")
+    version = _ip_version(address)
     useless = {4: ("lvs_ipv6_addrlabel",), 6: ("iflabel", "lvs_support")}[version]
     errors = [f"{name} has no effect on an IPv{version} address" for name in useless if agent.param(name)]
     if broadcast not in ("+", "-") and _ip_version(rtnetlink.pack_address(broadcast)) != 4:
@@ -88,8 +96,10 @@ def _family_errors(agent: FloatingIP, address: bytes) -> list[str]:
 
 def _check_errors(agent: FloatingIP, address: bytes) -> list[str]:
     errors = []
-    gateway, probe = network_links.split_zone(agent.param("check_gateway"))[0], agent.param("start_probe")
-    version, packed_gateway = _ip_version(address), rtnetlink.pack_address(gateway)
+    gateway = network_links.split_zone(agent.param("check_gateway"))[0]
+    probe = agent.param("start_probe")
+    version = _ip_version(address)
+    packed_gateway = rtnetlink.pack_address(gateway)
     if gateway and _ip_version(packed_gateway) != version:
         errors.append(f'check_gateway="{gateway}" is not an IPv{version} address')
     elif gateway and packed_gateway == address:

@@ -160,7 +160,8 @@ class VirtualDomain(Agent):
     def monitor_surroundings(self, guest: GuestIdentity, started: StartedDomain | None) -> int:
         """Return DEGRADED if a guest runs well, and its storage stands still or its next start would go wrong."""
         status_xml = qemu_process.read_status_xml(self.host, guest)
-        disks, code = qemu_process.parse_disks(status_xml), codes.SUCCESS
+        disks = qemu_process.parse_disks(status_xml)
+        code = codes.SUCCESS
         firmware_error = ""
         if qemu_process.may_have_firmware(status_xml):
             from kvmha.resources.virtual_domain import firmware_watch
@@ -402,7 +403,8 @@ class VirtualDomain(Agent):
         """Return the exit code for a state, and the reason for it unless all is well."""
         operation = None
         if started_domains.is_paused_as_stale(self.host, self.env.instance, state):
-            state, operation = state.replace(reason="migration"), ""
+            state = state.replace(reason="migration")
+            operation = ""
         elif guest_state.is_paused_by_operation(state):
             state, operation = qemu_process.read_operation(self.host, guest) or (state, None)
             if operation == "migration in":

@@ -35,8 +35,9 @@ EVENT = "after-migration"
 LEARN_S = 1.0
 """Seconds for the switches to learn where the guest is: QEMU announces it five times in 0.6 s."""
 
-LEAST_S, CHECK_S = 3.0, 5.0
-"""Seconds that the check after a migration takes: if all answers, and at most."""
+# Seconds that the check after a migration takes: if all answers, and at most.
+LEAST_S = 3.0
+CHECK_S = 5.0
 
 SHORTEST_PROBE_S = 1.0
 """Seconds that a service has for its answer in any case."""
@@ -81,16 +82,29 @@ def start(agent: VirtualDomain, guest: GuestIdentity, target: str, target_uri: s
     resource = agent.env.instance
     settings = (*SETTINGS, f"RuntimeMaxSec={agent.time_left() + LEAST_S + CHECK_S + ALERT_LIMIT:.0f}")
     own_words = (
-        resource, guest.name, guest.uuid, agent.env.migrate_source or agent.env.node, target, agent.param("hypervisor"),
+        resource,
+        guest.name,
+        guest.uuid,
+        agent.env.migrate_source or agent.env.node,
+        target,
+        agent.param("hypervisor"),
         # systemd would replace $NAME in an address.
-        target_uri, str(posix.getpid()), *(probe.replace("$", "$$") for probe in probes),
-    )  # fmt: skip
+        target_uri,
+        str(posix.getpid()),
+        *(probe.replace("$", "$$") for probe in probes),
+    )
     try:
         agent.host.start(
-            "systemd-run", "--quiet", "--collect", "--no-block", f"--description=Check {resource} after its migration",
+            "systemd-run",
+            "--quiet",
+            "--collect",
+            "--no-block",
+            f"--description=Check {resource} after its migration",
             *(f"--property={setting}" for setting in settings),
-            PROGRAM, *own_words, log="/dev/null",
-        )  # fmt: skip
+            PROGRAM,
+            *own_words,
+            log="/dev/null",
+        )
     except (CommandError, OSError) as error:
         agent.report.log(f"{guest.label}: cannot be checked after its migration: {error}", warning=True)
 
@@ -99,9 +113,15 @@ def main() -> NoReturn:
     """Run the check's process, and exit."""
     resource, name, uuid, source, target, uri, target_uri, pid, *probes = sys.argv[1:]
     check = MigrationCheck(
-        resource=resource, guest=GuestIdentity(name=name, uuid=uuid), source=source, target=target, uri=uri,
-        target_uri=target_uri, agent_pid=int(pid), probes=tuple(probes),
-    )  # fmt: skip
+        resource=resource,
+        guest=GuestIdentity(name=name, uuid=uuid),
+        source=source,
+        target=target,
+        uri=uri,
+        target_uri=target_uri,
+        agent_pid=int(pid),
+        probes=tuple(probes),
+    )
     run(check, Host())
     _remove_history(Host())
     posix._exit(0)
@@ -133,7 +153,8 @@ def _check_migration(check: MigrationCheck, host: Host, report: Report) -> None:
     if len(pids) != 1:
         report.log(f"{check.resource}: not checked: it had left before it could be asked")
         return
-    agent, guest = host.hold(check.agent_pid), host.hold(pids[0])
+    agent = host.hold(check.agent_pid)
+    guest = host.hold(pids[0])
     cards = guest_observer.find_cards(host, pids[0])
     # A guest that is rescued from a dead bridge answers here until it leaves, and such a card is not among the cards.
     was_cut = guest_ports.why_unreachable(host, qemu_process.read_status_xml(host, check.guest), timeout=TARGET_LIMIT)
@@ -175,7 +196,8 @@ def _find_changes(
     network = guest_observer.NetworkObserver(cards)
     probes = tuple(probe for probe, error in before.services.items() if not error)
     addresses = {address: mac for address, mac in before.owners.items() if mac}
-    services, owners = dict.fromkeys(probes, "no answer"), dict.fromkeys(addresses, "")
+    services = dict.fromkeys(probes, "no answer")
+    owners = dict.fromkeys(addresses, "")
     while True:
         # What has answered once is well.
         silent = tuple(probe for probe in probes if services[probe])
@@ -227,6 +249,7 @@ def _report_findings(
     sentence = with_remedy(problem, "to take it back: " + advise(command))
     facts = {"node": check.target, "source": check.source, "command": command}
     alert.send(
-        host, alert.Alert(kind="guest-unreachable", subject=check.resource, sentence=sentence, facts=facts),
+        host,
+        alert.Alert(kind="guest-unreachable", subject=check.resource, sentence=sentence, facts=facts),
         seconds=ALERT_LIMIT / 2,
-    )  # fmt: skip
+    )

@@ -23,14 +23,17 @@ the node's own clock; ``outcome``. ``restarts`` outlives the process, for a node
 
 RESTARTS_ATTRIBUTE = "kvmha-agent-restarts-"
 
-FAILED, GIVEN_UP = "failed", "given-up"
+FAILED = "failed"
+GIVEN_UP = "given-up"
 
 SILENCE_S = 30.0
 
 
 def judge_silence(agent: VirtualDomain, guest: GuestIdentity, pid: int, finding: Finding) -> Finding:
     """Return what follows from this monitor's finding about the guest agent, and from those before."""
-    host, instance, now = agent.host, agent.env.instance, agent.host.now()
+    host = agent.host
+    instance = agent.env.instance
+    now = agent.host.now()
     stored = state_file.read(host, STATE_FILE, instance)
     if finding.code != codes.ERR_GENERIC:
         if stored:
@@ -40,10 +43,12 @@ def judge_silence(agent: VirtualDomain, guest: GuestIdentity, pid: int, finding:
     longest_gap_s = 2 * (agent.env.interval + (agent.env.timeout or SILENCE_S))
     is_in_a_row = stored.get("pid") == str(pid) and now - float(stored.get("seen", "-inf")) <= longest_gap_s
     run = stored if is_in_a_row else {"pid": str(pid), "since": f"{now:.1f}", "restarts": stored.get("restarts", "")}
-    run["seen"], remark = f"{now:.1f}", ""
+    run["seen"] = f"{now:.1f}"
+    remark = ""
     if "outcome" not in run and now - float(run["since"]) >= SILENCE_S:
         if fault := agent.find_shared_fault(guest):
-            run["since"], remark = run["seen"], f", but {fault}"
+            run["since"] = run["seen"]
+            remark = f", but {fault}"
         else:
             _decide(agent, guest, run)
     # A full /run is not the guest's fault.

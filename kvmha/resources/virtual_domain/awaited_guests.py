@@ -31,14 +31,17 @@ class AwaitedGuests:
     """
 
     def __init__(self, agent: VirtualDomain, *, is_for_failure: bool = False) -> None:
-        self._agent, self.at, self._is_for_failure = agent, agent.host.now(), is_for_failure
+        self._agent = agent
+        self.at = agent.host.now()
+        self._is_for_failure = is_for_failure
         self._document = cib.query_document(agent.host, timeout=min(CLUSTER_LIMIT, agent.time_left() / 4))
         self._status = crm_mon.query_again(agent.host, timeout=min(CLUSTER_LIMIT, agent.time_left() / 4))
         live = self._document.records
         after = guest_order.read_after(live)
         names = list(after.get(agent.env.instance, ()))
-        for name in names if is_for_failure else ():
-            names += [other for other in after[name] if other not in (*names, agent.env.instance)]
+        if is_for_failure:
+            for name in names:
+                names += [other for other in after[name] if other not in (*names, agent.env.instance)]
         named = filter(None, map(live.resource, names))
         self._guests = [
             live.effective(guest) for guest in named if is_for_failure or not target_role.is_stopped(live, guest)
@@ -52,11 +55,13 @@ class AwaitedGuests:
 
     def _is_answering(self, resource: cib.Resource, seconds: float) -> bool:
         """Ask a guest's service; without one its guest agent; without that, whether its processors run."""
-        host, seen = self._agent.host, self._status.resource(resource.id)
+        host = self._agent.host
+        seen = self._status.resource(resource.id)
         if seen is None or not seen.nodes or seen.is_failed or seen.pending in ("Starting", "Stopping"):
             return False
         env = self._agent.env.replace(instance=resource.id, params=dict(resource.params), timeout=seconds)
-        other, node = type(self._agent)(env, host), seen.nodes[0]
+        other = type(self._agent)(env, host)
+        node = seen.nodes[0]
         probes = [probe for probe in service_probes.list_probes(other) if is_address(probe) or host.exists(probe)]
         if probes:
             findings = (service_probes.run_probe(other, resource.id, probe, seconds) for probe in probes)
@@ -66,11 +71,13 @@ class AwaitedGuests:
             return False
         is_here = node == peer_check.own_name(self._agent)
         uri = other.param("hypervisor") if is_here else migration_parameters.peer_uri(other, node)
-        libvirt, guest = libvirtd.Libvirt(host, uri, other.time_left), other.guest_by_parameters()
+        libvirt = libvirtd.Libvirt(host, uri, other.time_left)
+        guest = other.guest_by_parameters()
         if guest is None:
             return True
         try:
-            domain, xml = libvirt.domain(guest), libvirt.live_definition(guest) or ""
+            domain = libvirt.domain(guest)
+            xml = libvirt.live_definition(guest) or ""
         except LibvirtError as error:
             # Where the nodes do not reach each other's libvirt, the cluster's word is all that there will be.
             return not isinstance(error, LibvirtSilent)

@@ -37,8 +37,10 @@ def read_definition(agent: VirtualDomain) -> tuple[GuestIdentity, str, NodeCopy 
 
     Asks again while the configuration does not answer. Raises OcfError.
     """
-    host, name = agent.host, agent.param("domain")
-    started_at, limit = host.now(), agent.time_left() * WAIT_SHARE
+    host = agent.host
+    name = agent.param("domain")
+    started_at = host.now()
+    limit = agent.time_left() * WAIT_SHARE
     while True:
         seconds = host.now() - started_at
         try:
@@ -70,7 +72,8 @@ def describe_own_definition(agent: VirtualDomain, guest: GuestIdentity) -> str:
 
     Pacemaker cuts a reason after 127 characters (seen with 2.1.5), so the remedies must stand before that.
     """
-    name, node = guest.name, agent.env.node or "this node"
+    name = guest.name
+    node = agent.env.node or "this node"
     if _would_lose_tpm(agent, guest):
         return (
             f"{name}: its definition on {node} keeps its TPM (after the next stop: virsh undefine --keep-nvram "

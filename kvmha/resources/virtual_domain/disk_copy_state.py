@@ -80,7 +80,8 @@ def restore_before_start(agent: VirtualDomain) -> None:
 
     The cluster does so by itself when the constraint that holds the guest has run out (moves.hold).
     """
-    host, resource = agent.host, agent.env.instance.partition(":")[0]
+    host = agent.host
+    resource = agent.env.instance.partition(":")[0]
     if not host.exists(_path(resource)):
         return
     state = read(host, resource)

@@ -39,7 +39,8 @@ def monitor_paused(agent: VirtualDomain, guest: GuestIdentity) -> int | None:
 
 def end_moves(agent: VirtualDomain, guest: GuestIdentity) -> str:
     """Have the guest run on the disks of its definition, without kvmha's copies; return why it does not, or nothing."""
-    libvirt, name = DiskChanges(agent.host, agent.param("hypervisor"), agent.time_left), agent.env.instance
+    libvirt = DiskChanges(agent.host, agent.param("hypervisor"), agent.time_left)
+    name = agent.env.instance
     try:
         import_binding()
         # Only now, as libvirt's binding has made the libraries of this node known.

@@ -28,7 +28,8 @@ LIMIT_S = 20.0
 def claim_disks(agent: VirtualDomain, definition: Definition) -> None:
     """Record the disks of a guest that is about to start. Raises OcfError if they are not the recorded ones."""
     _refuse_left_disks(agent, definition)
-    places, key = _find_places(agent, definition.xml), definition.guest.uuid or definition.guest.name
+    places = _find_places(agent, definition.xml)
+    key = definition.guest.uuid or definition.guest.name
     if not any(places.values()):
         return
     name = agent.env.instance
@@ -91,7 +92,8 @@ def _find_places(agent: VirtualDomain, xml: str) -> dict[str, str]:
 
 def _query_cluster(agent: VirtualDomain, key: str, places: dict[str, str]) -> tuple[dict[str, str], DiskRecord | None]:
     """Return the known places without those that the cluster mounts, and the record."""
-    host, limit = agent.host, min(LIMIT_S, agent.time_left() / 4)
+    host = agent.host
+    limit = min(LIMIT_S, agent.time_left() / 4)
     if set(places.values()) - {"", SHARED}:
         text = host.run("cibadmin", "--query", "--scope", "configuration", timeout=limit).out
         mounts = cluster_mounts.read(ElementTree.fromstring(text))
@@ -106,5 +108,6 @@ def _write(agent: VirtualDomain, key: str, places: dict[str, str], record: DiskR
     recorded = record.places if record is not None else {}
     is_new = any(place != recorded.get(path, SHARED) for path, place in places.items())
     if is_new or (OWN in places.values() and new != record):
-        name, limit = disk_places.property_name(key), min(LIMIT_S, agent.time_left() / 4)
+        name = disk_places.property_name(key)
+        limit = min(LIMIT_S, agent.time_left() / 4)
         crm_attribute.write_property(agent.host, disk_places.BLOCK, name, disk_places.format_record(new), timeout=limit)

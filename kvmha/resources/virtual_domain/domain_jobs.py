@@ -28,7 +28,8 @@ INTERVAL = 0.5
 
 def clear_jobs(agent: VirtualDomain, guest: GuestIdentity, target: str, libvirt: Libvirt) -> None:
     """Abort a guest's backup, or wait for another job to end, so that it can migrate. Raises OcfError if it cannot."""
-    deadline, is_logged = agent.host.now() + agent.time_left() * SHARE, False
+    deadline = agent.host.now() + agent.time_left() * SHARE
+    is_logged = False
     may_abort = agent.param("backup_on_move") != "refuse"
     may_have_move = bool(agent.param("definition"))
     while True:
@@ -39,7 +40,8 @@ def clear_jobs(agent: VirtualDomain, guest: GuestIdentity, target: str, libvirt:
         if hindrances.copied_disks and may_have_move:
             from kvmha.resources.virtual_domain import disk_move
 
-            may_have_move, error = False, disk_move.end_moves(agent, guest)
+            may_have_move = False
+            error = disk_move.end_moves(agent, guest)
             agent.report.log(
                 f"{guest.name}: ending kvmha's copies of disks for the migration to {target}: {error or 'done'}"
             )

@@ -72,7 +72,8 @@ class DrbdDisks:
     """The disks of a guest during one action."""
 
     def __init__(self, agent: VirtualDomain) -> None:
-        self._agent, self._host = agent, agent.host
+        self._agent = agent
+        self._host = agent.host
         self._named: list[str] = list(dict.fromkeys(agent.param("drbd_resources").split()))
 
     @contextlib.contextmanager

@@ -79,7 +79,8 @@ def copy_at_stop(agent: VirtualDomain, uuid: str) -> None:
 
 def copy_running(agent: VirtualDomain) -> None:
     """Copy the state of the guest that runs here, and leave the result for the monitor."""
-    host, instance = agent.host, agent.env.instance
+    host = agent.host
+    instance = agent.env.instance
     guest = agent.find_guest()
     status = qemu_process.read_status(host, guest) if guest is not None else None
     if guest is None or status is None:
@@ -88,7 +89,8 @@ def copy_running(agent: VirtualDomain) -> None:
     files = _find_running_paths(agent, guest)
     stamp = read_stamp(host, files.values())
     state = {**_as_state(files), "stamp": stamp}
-    is_trusted, wait_s = "trusted" in before or status.reason == "migrated", RECHECK_S
+    is_trusted = "trusted" in before or status.reason == "migrated"
+    wait_s = RECHECK_S
     if files:
         firmware = _firmware(agent, guest.uuid, files, agent.time_left)
         try:
@@ -130,9 +132,13 @@ def _firmware(
     from kvmha.firmware.state import GuestFirmware
 
     return GuestFirmware(
-        agent.host, _resource(agent), uuid, files, time_left=time_left,
+        agent.host,
+        _resource(agent),
+        uuid,
+        files,
+        time_left=time_left,
         peer_uri=lambda node: migration_parameters.peer_uri(agent, node),
-    )  # fmt: skip
+    )
 
 
 def _log_lacking(agent: VirtualDomain, firmware: GuestFirmware, lacking: Mapping[str, str], known: str) -> None:

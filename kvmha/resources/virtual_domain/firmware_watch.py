@@ -27,7 +27,8 @@ RETRY_S = 60.0
 
 def start_due_copy(agent: VirtualDomain) -> str:
     """Start a copy if one is due; return why the last one failed on this node, or nothing."""
-    host, instance = agent.host, agent.env.instance
+    host = agent.host
+    instance = agent.env.instance
     state = state_file.read(host, STATE_FILE, instance)
     stamp = read_stamp(host, paths_of(state).values())
     if stamp != state.get("stamp", "") or host.now() >= float(state.get("due", "0")):

@@ -9,7 +9,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
 
-LIMIT_S, RESERVE_S = 20.0, 1.0
+LIMIT_S = 20.0
+RESERVE_S = 1.0
 
 
 def send(agent: VirtualDomain, kind: str, sentence: str, **facts: str) -> None:

@@ -22,7 +22,9 @@ class ConditionReader:
     """One measurement, which begins at once. libvirt's silence leaves it without values."""
 
     def __init__(self, host: Host, libvirt: Libvirt, guest: GuestIdentity) -> None:
-        self._host, self._libvirt, self._guest = host, libvirt, guest
+        self._host = host
+        self._libvirt = libvirt
+        self._guest = guest
         self._begun_at = host.now()
         self._xml: str | None = None
         try:

@@ -42,12 +42,14 @@ DAEMON_PID_FILES = ("/run/libvirtd.pid", "/run/virtqemud.pid")
 
 def monitor_ended(agent: VirtualDomain, guest: GuestIdentity) -> int:
     """Return the exit code of a recurring monitor for a guest that the cluster has started here, and that is gone."""
-    host, label = agent.host, guest.label
+    host = agent.host
+    label = guest.label
     try:
         log = host.read(domain_log.log_path(guest.name))
     except OSError:
         return codes.NOT_RUNNING
-    ending, sender = domain_log.parse_end_reason(log), domain_log.parse_signal_sender(log)
+    ending = domain_log.parse_end_reason(log)
+    sender = domain_log.parse_signal_sender(log)
     if ending != "shutdown":
         return _report(agent, f"{label} {ENDINGS[ending]}" if ending in ENDINGS else "")
     if sender is not None and not _is_libvirt(agent, *sender):
@@ -96,7 +98,8 @@ def _order_stop(agent: VirtualDomain) -> str:
     from kvmha.tools.pacemaker import cib, crm_mon
     from kvmha.tools.pacemaker.cib import target_role
 
-    host, name = agent.host, agent.env.instance
+    host = agent.host
+    name = agent.env.instance
     status = crm_mon.query_again(host, timeout=agent.time_left() / 4)
     seen = status.resource(name)
     if not status.is_quorate:

@@ -27,7 +27,8 @@ OWNER_LIMIT = 0.5
 LISTEN_S = 1.0
 """Seconds for which a guest's frames are read for its addresses."""
 
-MOST_FRAMES, MOST_ADDRESSES = 100, 4
+MOST_FRAMES = 100
+MOST_ADDRESSES = 4
 
 
 class GuestCard(Record):
@@ -138,7 +139,8 @@ def find_owners(host: Host, cards: tuple[GuestCard, ...], addresses: dict[str, s
 def _find_owner(host: Host, card: GuestCard, address: str) -> str:
     """Return the card's own MAC address if it answers, else another one that does."""
     port = neighbour.ArpPort(host, card.bridge.name, card.bridge.mac)
-    owner, until = "", host.now() + OWNER_LIMIT
+    owner = ""
+    until = host.now() + OWNER_LIMIT
     try:
         port.probe(address)
         while owner != card.mac:

@@ -34,8 +34,9 @@ as ``status_at`` when libvirt had last written its status file then; ``elsewhere
 the fault; ``failed_at``, the ``status_at`` of the pause that was counted as a restart; when all that was ``stored``.
 ``restarts`` outlives the process."""
 
-RECORD_ATTRIBUTE, RESTARTS_ATTRIBUTE = "kvmha-storage-fault-", "kvmha-storage-restarts-"
-"""With the guest's name, private attributes of the nodes: the state file while /run is full, and the restarts."""
+# With the guest's name, private attributes of the nodes: the state file while /run is full, and the restarts.
+RECORD_ATTRIBUTE = "kvmha-storage-fault-"
+RESTARTS_ATTRIBUTE = "kvmha-storage-restarts-"
 
 LEFT_ALONE = (guest_state.RUNNING, guest_state.DEGRADED)
 """Values of on_ioerror by which nothing is done."""
@@ -46,16 +47,21 @@ HOLD_S = 60.0
 RETRY_S = 1.0
 """Seconds between two attempts to read, and in which QEMU has repeated the request that failed."""
 
-RESUME_SHARE, RESUME_RESERVE_S = 0.4, 10.0
-"""Share of a monitor's time, and seconds at most, that are kept for the steps after the wait of on_ioerror=resume."""
+# Share of a monitor's time, and seconds at most, that are kept for the steps after the wait of on_ioerror=resume.
+RESUME_SHARE = 0.4
+RESUME_RESERVE_S = 10.0
 
 
 class IoErrorMonitor:
     """One monitor of such a guest."""
 
     def __init__(self, agent: VirtualDomain, guest: GuestIdentity, state: GuestState) -> None:
-        self._agent, self._host, self._guest, self._state = agent, agent.host, guest, state
-        self._libvirt, self._mode = agent.libvirt(), agent.param("on_ioerror")
+        self._agent = agent
+        self._host = agent.host
+        self._guest = guest
+        self._state = state
+        self._libvirt = agent.libvirt()
+        self._mode = agent.param("on_ioerror")
         self._paused = f"{guest.label} is paused by an I/O error of its disk"
         stored = self._read_record()
         is_own = stored.get("pid") == str(state.pid)
@@ -120,7 +126,8 @@ class IoErrorMonitor:
         state = qemu_process.read_status(self._host, self._guest)
         if state is not None and state.state in guest_state.AWAKE:
             return self._report_resumed("somebody has asked for it")
-        agent, record = self._agent, self._record
+        agent = self._agent
+        record = self._record
         if agent.env.interval and (fault := agent.find_fencing_wait()):
             return agent.degraded(f"{self._paused}, and {fault}")
         # Several monitors may meet one pause, and a probe is followed by one of them.
@@ -147,7 +154,8 @@ class IoErrorMonitor:
     def _read_record(self) -> dict[str, str]:
         """Return the state file, or what was written later in its place."""
         instance = self._agent.env.instance
-        stored, values = state_file.read(self._host, STATE_FILE, instance), None
+        stored = state_file.read(self._host, STATE_FILE, instance)
+        values = None
         if self._agent.env.interval:
             with contextlib.suppress(CommandError):
                 values = attrd_updater.query_all(self._host, RECORD_ATTRIBUTE + instance, timeout=self._answer_s())
@@ -171,7 +179,8 @@ class IoErrorMonitor:
 
     def _hold(self, kind: str, fault: str) -> int:
         """Leave the guest paused, and tell people why."""
-        record, now = self._record, self._host.now()
+        record = self._record
+        now = self._host.now()
         is_new = kind != record.get("kind") or now - float(record.get("alerted", "-inf")) >= ALERT_INTERVAL_S
         record.update(kind=kind, fault=fault, seen=f"{now:.1f}", alerted=f"{now:.1f}" if is_new else record["alerted"])
         record["status_at"] = self._read_status_time()
@@ -230,7 +239,9 @@ class IoErrorMonitor:
     # -------------------------------------------------------------- other errors
 
     def _judge_other_error(self, disks: list[WrittenDisk]) -> int:
-        host, instance, pid = self._host, self._agent.env.instance, str(self._state.pid)
+        host = self._host
+        instance = self._agent.env.instance
+        pid = str(self._state.pid)
         may_resume = self._mode == guest_state.RESUME
         if fault := self._wait_for_storage(disks, is_patient=may_resume):
             return self._judge_by_others(disks, fault, is_unreadable=True)
@@ -253,7 +264,8 @@ class IoErrorMonitor:
 
     def _wait_for_storage(self, disks: list[WrittenDisk], *, is_patient: bool) -> str:
         """Return a path that cannot be read and why, or nothing; ``is_patient``: when the time is up."""
-        agent, host = self._agent, self._host
+        agent = self._agent
+        host = self._host
         reserve = min(RESUME_RESERVE_S, agent.time_left() * RESUME_SHARE)
         for image in (each.disk.image for each in disks if each.disk.path):
             while error := disk_probe.try_read(

@@ -26,8 +26,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn
 
-PROMOTION_LIMIT, RELEASE_LIMIT = 80.0, 30.0
-"""Seconds; a busy node of the lab took 14 to promote two disks."""
+# Seconds; a busy node of the lab took 14 to promote two disks.
+PROMOTION_LIMIT = 80.0
+RELEASE_LIMIT = 30.0
 
 
 def main() -> NoReturn:

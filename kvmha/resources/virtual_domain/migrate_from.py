@@ -52,7 +52,8 @@ def _find_arrived_guest(agent: VirtualDomain) -> GuestIdentity:
 
     What the definition says comes last: it may have gone, or be another guest's.
     """
-    host, instance = agent.host, agent.env.instance
+    host = agent.host
+    instance = agent.env.instance
     marked = started_domains.find_arrived(host, instance)
     if marked is not None:
         return marked

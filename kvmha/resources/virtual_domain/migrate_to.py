@@ -55,9 +55,13 @@ COPY_REMOVAL_LIMIT = 6.0
 """Seconds for the target to remove its copy of a guest that stays here; a copy that remains is reported."""
 
 ARRIVED = "arrived"
-ABSENT, INCOMING, RUNNING, UNKNOWN = "has no copy of it", "has a copy that does not run", "runs it", "does not answer"
-FENCED, ENDED = "may have run it until it was fenced", "may have run it until it ended there"
-"""What the target has of the guest; written after its name."""
+ABSENT = "has no copy of it"
+INCOMING = "has a copy that does not run"
+RUNNING = "runs it"
+UNKNOWN = "does not answer"
+# What the target has of the guest; written after its name.
+FENCED = "may have run it until it was fenced"
+ENDED = "may have run it until it ended there"
 
 NO_POST_COPY = "Postcopy is not supported"
 """The answer of a target whose QEMU may not use userfaultfd(2)."""
@@ -189,7 +193,8 @@ class GuestMigration:
 
     def _check_both_nodes(self) -> Domain:
         """Return the guest's domain if it runs here and not on the target. Raises OcfError."""
-        name, target = self.guest.label, self.target
+        name = self.guest.label
+        target = self.target
         if self.agent.param("migration_mode") == "cold":
             reason = (
                 f"{name}: cannot migrate live: migration_mode=cold (kvmha migrate shuts it down and starts it there)"

@@ -102,7 +102,8 @@ def touched_memory_mib(host: Host, guest: GuestIdentity) -> float | None:
 def gather_inputs(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> MigrationInputs:
     """Return what is known of a guest before its migration. Never raises, as nothing depends on it."""
     past = read(agent.host, agent.env.instance)
-    touched_mib, written_mib_s = touched_memory_mib(agent.host, guest), None
+    touched_mib = touched_memory_mib(agent.host, guest)
+    written_mib_s = None
     try:
         past = merge(past, parse(libvirt.migration_note(guest)))
         # A prediction has measured it a moment ago, and QEMU still has the value.
@@ -177,7 +178,8 @@ def _describe_migration(
         if memory_mib
         else None
     )
-    before, after = inputs.segments, proc_net.read_tcp_segments(agent.host)
+    before = inputs.segments
+    after = proc_net.read_tcp_segments(agent.host)
     return migration_prediction.PastMigration(
         at=agent.host.wall_clock() - control.elapsed,
         source=source,

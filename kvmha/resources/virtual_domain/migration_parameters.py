@@ -46,7 +46,8 @@ def parameter_errors(agent: HasParameters) -> list[str]:
 
 def _mode_errors(agent: HasParameters) -> list[str]:
     errors = []
-    mode, schedule = agent.param("migration_mode"), agent.param("migration_schedule")
+    mode = agent.param("migration_mode")
+    schedule = agent.param("migration_schedule")
     if schedule == "postcopy" and mode != "hybrid":
         errors.append(f'migration_schedule="postcopy" needs migration_mode=hybrid, not "{mode}"')
     if mode == "hybrid" and agent.param("migration_connections") > 1:
@@ -55,7 +56,8 @@ def _mode_errors(agent: HasParameters) -> list[str]:
         errors.append(
             "migrate_options must not have --p2p with migration_mode=hybrid: the agent has to control the migration"
         )
-    bandwidth, speed = agent.param("migration_bandwidth"), agent.param("migration_speed")
+    bandwidth = agent.param("migration_bandwidth")
+    speed = agent.param("migration_speed")
     if bandwidth and speed and bandwidth != speed:
         errors.append(f'migration_bandwidth="{bandwidth}" and migration_speed="{speed}" differ (they mean the same)')
     return errors
@@ -96,7 +98,8 @@ def migration_limits(agent: HasParameters, deadline_s: float) -> migration_conve
 
 def _flags_and_parameters(agent: HasParameters) -> tuple[tuple[str, ...], dict[str, Any]]:
     """Return libvirt's flags and parameters that must be set before a migration starts."""
-    schedule, connections = schedule_of(agent), agent.param("migration_connections")
+    schedule = schedule_of(agent)
+    connections = agent.param("migration_connections")
     flags: list[str] = []
     parameters: dict[str, Any] = {}
     if schedule.throttle_initial:

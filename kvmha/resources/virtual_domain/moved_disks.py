@@ -47,8 +47,10 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
 
     ``disks`` are those of now, as qemu_process.read_disks returns them.
     """
-    started, remedy = agent.read_started(), f"kvmha guest take {agent.env.instance} keeps what runs"
-    before, now = disks_by_target(started.disks if started is not None else ""), disks_by_target(disks)
+    started = agent.read_started()
+    remedy = f"kvmha guest take {agent.env.instance} keeps what runs"
+    before = disks_by_target(started.disks if started is not None else "")
+    now = disks_by_target(disks)
     try:
         running = parse_lasting_disks(agent.host.read(f"{qemu_process.STATUS_FOLDER}/{guest.name}.xml"))
         stored, copy = query_stored(agent, guest.name, timeout=agent.time_left() * SHARE)

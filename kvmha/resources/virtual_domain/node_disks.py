@@ -143,8 +143,10 @@ def _newer_overlays(agent: VirtualDomain, needs: list[Disk]) -> dict[str, str]:
 
 def _find_raw_disks(agent: VirtualDomain) -> set[str]:
     """Return the raw disks of the guests that the cluster keeps or this node runs: any header there is a guest's."""
-    host, folder = agent.host, qemu_process.STATUS_FOLDER
-    texts, paths = [], set[str]()
+    host = agent.host
+    folder = qemu_process.STATUS_FOLDER
+    texts = []
+    paths = set[str]()
     with contextlib.suppress(CommandError, guest_definitions.DefinitionsError, OSError):
         texts += [host.read(f"{folder}/{name}") for name in host.list_names(folder) if name.endswith(".xml")]
         if agent.param("definition"):

@@ -20,7 +20,9 @@ def _judgement_param(name: str, default: str, shortdesc: str, longdesc: str, *mo
 # In the order in which help pages show them: who, start, health, stop, migration.
 PARAMS = (
     Param(
-        name="config", identity=True, unique_group="config",
+        name="config",
+        identity=True,
+        unique_group="config",
         shortdesc="Path of the guest's libvirt XML definition",
         longdesc="""Absolute path of the guest's libvirt XML definition. The file must be readable on every node
         that may run the guest. The guest runs as a transient domain. Set either config or domain. Give the
@@ -31,14 +33,17 @@ PARAMS = (
         work without the file.""",
     ),
     Param(
-        name="domain", identity=True, unique_group="domain",
+        name="domain",
+        identity=True,
+        unique_group="domain",
         shortdesc="Name or UUID of a persistent domain",
         longdesc="""Name or UUID of a persistent domain, instead of config. It must be defined in libvirt on every
         node that may run the guest. Its autostart must be off: the cluster decides where it runs. With
         definition=cluster: the name of the guest.""",
     ),
     Param(
-        name="definition", choices=("", "cluster"),
+        name="definition",
+        choices=("", "cluster"),
         shortdesc="Start the guest from the definition that the cluster keeps",
         longdesc="""Where the guest's definition is kept. cluster: in the cluster's configuration, for all nodes (kvmha
         guest add). domain is then the guest's name, and no node needs a file or a persistent domain. The guest runs as
@@ -46,13 +51,18 @@ PARAMS = (
         definition is that of config or domain.""",
     ),
     Param(
-        name="hypervisor", default="qemu:///system", choices=("qemu:///system", "qemu:///session"), identity=True,
+        name="hypervisor",
+        default="qemu:///system",
+        choices=("qemu:///system", "qemu:///session"),
+        identity=True,
         shortdesc="Libvirt connection URI of this node",
         longdesc="""Libvirt connection URI of this node. Only the QEMU driver is supported. qemu:///system reaches
         libvirtd and virtqemud alike.""",
     ),
     Param(
-        name="peer_check", default="true", kind="boolean",
+        name="peer_check",
+        default="true",
+        kind="boolean",
         shortdesc="Ask the other nodes before a start",
         longdesc="""Before a start, ask libvirt on every other online node whether the guest runs there, and refuse
         to start a second copy. The connection is that of a migration (migration_transport, remoteuri). If a node's
@@ -61,20 +71,26 @@ PARAMS = (
         (kvmha cluster start --without). This holds with fencing off, too.""",
     ),
     Param(
-        name="memory_check", default="true", kind="boolean",
+        name="memory_check",
+        default="true",
+        kind="boolean",
         shortdesc="Refuse a start without enough free memory",
         longdesc="""Refuse to start the guest if this node has not enough free memory, or not enough free huge
         pages. Set it to false where memory is overcommitted on purpose.""",
     ),
     Param(
-        name="overlay_check", default="true", kind="boolean",
+        name="overlay_check",
+        default="true",
+        kind="boolean",
         shortdesc="Refuse a start from an image that has a newer overlay",
         longdesc="""Refuse to start the guest from an image that is the backing file of a newer one in the same
         folder. After an external snapshot the guest writes to the newer image, and a start from the older one would
         lose that data. Set it to false to go back to the snapshot on purpose.""",
     ),
     Param(
-        name="start_resources", default="false", kind="boolean",
+        name="start_resources",
+        default="false",
+        kind="boolean",
         shortdesc="Start the guest's storage pools and networks",
         longdesc="""Start the libvirt storage pools and networks that the definition names, if they are not active:
         on this node before a start, and on the target before a migration.""",
@@ -95,7 +111,9 @@ PARAMS = (
         an image.""",
     ),
     Param(
-        name="stateless", default="false", kind="boolean",
+        name="stateless",
+        default="false",
+        kind="boolean",
         shortdesc="Create a new copy-on-write image at every start",
         longdesc="""Create a new copy-on-write image of backingfile at every start. The guest loses everything that
         it has written.""",
@@ -114,28 +132,38 @@ PARAMS = (
         used only once: if a start that had begun to use it is interrupted, the next start boots the guest.""",
     ),
     Param(
-        name="autoset_utilization_cpu", default="false", kind="boolean",
+        name="autoset_utilization_cpu",
+        default="false",
+        kind="boolean",
         shortdesc="Write the number of virtual CPUs into the cluster's configuration",
         longdesc="""At start, and after a migration to this node, write the number of the guest's virtual CPUs to
         the resource's utilization attribute cpu, if it differs.""",
     ),
     Param(
-        name="autoset_utilization_host_memory", default="false", kind="boolean",
+        name="autoset_utilization_host_memory",
+        default="false",
+        kind="boolean",
         shortdesc="Write the guest's memory into the cluster's configuration as host_memory",
         longdesc="""At start, and after a migration to this node, write the guest's maximum memory in MiB to the
         resource's utilization attribute host_memory, if it differs.""",
     ),
     Param(
-        name="autoset_utilization_hv_memory", default="false", kind="boolean",
+        name="autoset_utilization_hv_memory",
+        default="false",
+        kind="boolean",
         shortdesc="Write the guest's memory into the cluster's configuration as hv_memory",
         longdesc="The same as autoset_utilization_host_memory, for the utilization attribute hv_memory.",
     ),
     _judgement_param(
-        "on_paused", "degraded", "Result for a guest that an administrator paused",
+        "on_paused",
+        "degraded",
+        "Result for a guest that an administrator paused",
         "Result of the monitor for a guest that an administrator paused (virsh suspend).",
     ),
     _judgement_param(
-        "on_ioerror", "failed", "Result for a guest paused by an I/O error",
+        "on_ioerror",
+        "failed",
+        "Result for a guest paused by an I/O error",
         """Result of the monitor for a guest that QEMU paused because of a disk I/O error, such as lost
         storage. It applies only if the storage has space, and this node or another one can read the disk. Otherwise
         the guest stays paused, and is resumed when that is over. With resume, the monitor waits within its own timeout
@@ -144,23 +172,31 @@ PARAMS = (
         "resume",
     ),
     _judgement_param(
-        "on_pmsuspended", "degraded", "Result for a guest that suspended itself",
+        "on_pmsuspended",
+        "degraded",
+        "Result for a guest that suspended itself",
         "Result of the monitor for a guest that suspended itself (S3).",
     ),
     _judgement_param(
-        "on_crashed", "failed", "Result for a guest that crashed",
+        "on_crashed",
+        "failed",
+        "Result for a guest that crashed",
         """Result of the monitor for a guest whose kernel panicked and that libvirt kept for inspection
         (on_crash=preserve).""",
     ),
     _judgement_param(
-        "on_agent_silent", "degraded", "Result for a guest whose guest agent does not answer",
+        "on_agent_silent",
+        "degraded",
+        "Result for a guest whose guest agent does not answer",
         """Result of monitors of depth 10 and more for a guest whose guest agent is connected and does not answer a
         ping. It counts as failed only after two monitors or more in a row, over 30 s at least, and never while the host
         is short of memory or I/O, or its storage is full or lost. After two restarts that have not helped
         it is degraded.""",
     ),
     Param(
-        name="on_shutdown", default="restart", choices=("restart", "stop"),
+        name="on_shutdown",
+        default="restart",
+        choices=("restart", "stop"),
         shortdesc="What follows a shutdown from inside the guest",
         longdesc="""What follows when the guest shuts itself down. restart: that is a failure, and the guest is
         recovered. stop: the monitor sets target-role=Stopped, as kvmha guest stop does.""",
@@ -180,14 +216,19 @@ PARAMS = (
         failure of service_probe does, and its last output is the reason.""",
     ),
     Param(
-        name="boot_timeout", kind="integer", minimum=0, default="300",
+        name="boot_timeout",
+        kind="integer",
+        minimum=0,
+        default="300",
         shortdesc="Time in which the service may fail, s",
         longdesc="""Seconds after the guest's start on a node, its migration there, or its reboot, in which a failure
         of its service does not count: the guest may still be booting. For a guest that has waited for others, they
         count from the end of its wait.""",
     ),
     Param(
-        name="force_stop", kind="boolean", default="false",
+        name="force_stop",
+        kind="boolean",
+        default="false",
         shortdesc="Stop by cutting the guest's power",
         longdesc="""Stop by cutting the guest's power at once, without asking it to shut down. If this is false, the
         guest may take the time of the stop action, less a reserve, to shut down before its power is cut.""",
@@ -201,7 +242,9 @@ PARAMS = (
         named, acpi is tried last.""",
     ),
     Param(
-        name="save_config_on_stop", default="false", kind="boolean",
+        name="save_config_on_stop",
+        default="false",
+        kind="boolean",
         shortdesc="Save the guest's definition when it stops or migrates",
         longdesc="""Write the guest's definition to config when the guest stops or migrates, so that changes made
         with virsh survive. After virsh edit the domain is persistent, and other changes need --config. The file is
@@ -209,12 +252,15 @@ PARAMS = (
         domain, whose definition libvirt keeps.""",
     ),
     Param(
-        name="sync_config_on_stop", default="false", kind="boolean",
+        name="sync_config_on_stop",
+        default="false",
+        kind="boolean",
         shortdesc="Copy the saved definition to the other nodes with csync2",
         longdesc="Save the definition as save_config_on_stop does. If the file was written, run csync2 -x on it.",
     ),
     Param(
-        name="migration_transport", choices=("", "ssh", "tls", "tcp"),
+        name="migration_transport",
+        choices=("", "ssh", "tls", "tcp"),
         shortdesc="How the target's libvirt is reached for a live migration",
         longdesc="""How the target's libvirt is reached for a live migration: ssh, tls or tcp. Empty: libvirt's own
         choice. tcp has no encryption and no login: use it only on a network that only the cluster's nodes can
@@ -251,13 +297,18 @@ PARAMS = (
         target sets migration_host or migration_address.""",
     ),
     Param(
-        name="migrateport", kind="integer", minimum=1, maximum=65535,
+        name="migrateport",
+        kind="integer",
+        minimum=1,
+        maximum=65535,
         shortdesc="Port on which the target receives the guest's memory",
         longdesc="""Port on which the target receives the guest's memory. Not set: libvirt chooses a free port from
         its range (49152 to 49215), which two simultaneous migrations to one node need.""",
     ),
     Param(
-        name="migration_mode", default="live", choices=("live", "hybrid", "cold"),
+        name="migration_mode",
+        default="live",
+        choices=("live", "hybrid", "cold"),
         shortdesc="Whether the guest may migrate live, and by post-copy",
         longdesc="""How the guest may migrate. live: its memory is copied while it runs. A migration that cannot
         finish within migration_downtime is aborted, and the guest keeps running. hybrid: the guest may also run on
@@ -266,7 +317,9 @@ PARAMS = (
         down and starts it on the target, and migrate_to refuses.""",
     ),
     Param(
-        name="migration_schedule", default="default", choices=("gentle", "default", "impatient", "postcopy"),
+        name="migration_schedule",
+        default="default",
+        choices=("gentle", "default", "impatient", "postcopy"),
         shortdesc="How hard a live migration is pushed",
         longdesc="""How hard a live migration is pushed when copying makes no progress. gentle: never throttles the
         guest. default: allows longer pauses, up to migration_downtime, and throttles a guest that writes too fast
@@ -275,37 +328,52 @@ PARAMS = (
         other schedules switch to post-copy in the end, too.""",
     ),
     Param(
-        name="migration_downtime", kind="integer", minimum=0, maximum=2_000_000,
+        name="migration_downtime",
+        kind="integer",
+        minimum=0,
+        maximum=2_000_000,
         shortdesc="Limit of the guest's pause in a migration, ms",
         longdesc="""Longest planned pause of the guest at the end of a live migration, in milliseconds. A migration
         begins with a part of it and never gets more. Not set, or 0: 300 ms, QEMU's default.""",
     ),
     Param(
-        name="migration_bandwidth", kind="integer", minimum=0,
+        name="migration_bandwidth",
+        kind="integer",
+        minimum=0,
         shortdesc="Limit of a migration's bandwidth, MiB/s",
         longdesc="""Limit of a live migration's bandwidth in MiB/s. Not set, or 0: the value of migration_speed,
         else libvirt's default.""",
     ),
     Param(
-        name="migration_speed", kind="integer", minimum=0,
+        name="migration_speed",
+        kind="integer",
+        minimum=0,
         shortdesc="The same as migration_bandwidth",
         longdesc="The name of migration_bandwidth in ocf:heartbeat:VirtualDomain.",
     ),
     Param(
-        name="backup_on_move", default="abort", choices=("abort", "refuse"),
+        name="backup_on_move",
+        default="abort",
+        choices=("abort", "refuse"),
         shortdesc="What a live migration does with a running libvirt backup",
         longdesc="""What a live migration does if libvirt is making a backup of the guest (virsh backup-begin),
         no matter which program started it. libvirt does not migrate the guest during a backup. abort: the backup is
         aborted, and the log says so. refuse: the guest stays, and the migration fails.""",
     ),
     Param(
-        name="migration_connections", kind="integer", minimum=1, maximum=255, default="1",
+        name="migration_connections",
+        kind="integer",
+        minimum=1,
+        maximum=255,
+        default="1",
         shortdesc="Parallel connections of a migration",
         longdesc="""Number of parallel connections that carry the guest's memory, for a network path that is faster
         than one connection. More than one is not possible with migration_mode=hybrid.""",
     ),
     Param(
-        name="migration_tls", kind="boolean", default="false",
+        name="migration_tls",
+        kind="boolean",
+        default="false",
         shortdesc="Encrypt the guest's memory during a migration",
         longdesc="""Encrypt the guest's memory with TLS during a migration. Both nodes need the certificates that
         libvirt gives to QEMU for migrations (migrate_tls_x509_cert_dir in qemu.conf). migration_transport=tls
@@ -320,4 +388,4 @@ PARAMS = (
         the migration itself. With --p2p the source's libvirt controls it: the guest may then run twice if the
         target's libvirt hangs, or the link breaks, for half a minute in the last step.""",
     ),
-)  # fmt: skip
+)

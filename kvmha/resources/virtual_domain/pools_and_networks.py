@@ -25,12 +25,13 @@ def prepare_resources(agent: VirtualDomain, libvirt: Libvirt, xml: str) -> None:
         ("storage pool", needs.pools, libvirt.start_pool),
         ("network", needs.networks, libvirt.start_network),
     ):
-        for name in names if agent.param("start_resources") else ():
-            try:
-                if start_one(name):
-                    agent.report.log(f"started the {kind} {name}")
-            except LibvirtError as error:
-                raise OcfError(codes.ERR_GENERIC, f"cannot start the {kind} {name}: {error}") from None
+        if agent.param("start_resources"):
+            for name in names:
+                try:
+                    if start_one(name):
+                        agent.report.log(f"started the {kind} {name}")
+                except LibvirtError as error:
+                    raise OcfError(codes.ERR_GENERIC, f"cannot start the {kind} {name}: {error}") from None
     for image in needs.volumes:
         try:
             libvirt.locate_volume(image)

@@ -18,7 +18,8 @@ ANSWER_S = 3.0
 
 def read(agent: VirtualDomain, prefix: str, own_note: str, *, failed_at: float) -> int:
     """Return the restarts that have not kept off a fault which began at that time of the wall clock."""
-    notes, name = [own_note], prefix + agent.env.instance
+    notes = [own_note]
+    name = prefix + agent.env.instance
     with contextlib.suppress(CommandError):
         notes += (attrd_updater.query_all(agent.host, name, timeout=_answer_s(agent)) or {}).values()
     since = failed_at - int(agent.param("boot_timeout")) - agent.env.interval - service_check.HELPED_S

@@ -38,7 +38,8 @@ def compare(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> int:
         # A definition that cannot be read says nothing about the running guest.
         return codes.SUCCESS
     running, defined = both
-    before, now = disks_by_target(started.disks if started is not None else ""), disks_by_target(disks)
+    before = disks_by_target(started.disks if started is not None else "")
+    now = disks_by_target(disks)
     differences = [
         difference
         for target in sorted({*running, *defined})
@@ -83,7 +84,8 @@ def describe_difference(agent: VirtualDomain, target: str, running: Disk | None,
     elif defined is None:
         yield f"{target} is {running.image.label}, the definition has no {target}: {event} would detach it"
     elif not is_same_disk(agent, running, defined):
-        new, old = running.image.label, defined.image.label
+        new = running.image.label
+        old = defined.image.label
         yield f"{target} is {new}, the definition says {old}: {event} would go back to that"
 
 

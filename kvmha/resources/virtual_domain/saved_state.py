@@ -104,11 +104,9 @@ def claim_memory_state(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libv
     """
     if not agent.param("snapshot"):
         return ""
-    state, draft, claimed_path = (
-        _state_path(agent, guest),
-        _draft_path(agent, guest),
-        f"{_state_path(agent, guest)}.restoring",
-    )
+    state = _state_path(agent, guest)
+    draft = _draft_path(agent, guest)
+    claimed_path = f"{_state_path(agent, guest)}.restoring"
     try:
         if _exists(agent, claimed_path):
             agent.report.log(
@@ -219,7 +217,8 @@ def _lead_over_file(agent: VirtualDomain, guest: GuestIdentity) -> float:
 
 def _take_over_disks(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Take over disks that moved since the last monitor into the cluster's definition. Raises OcfError."""
-    started, disks = agent.read_started(), qemu_process.read_disks(agent.host, guest)
+    started = agent.read_started()
+    disks = qemu_process.read_disks(agent.host, guest)
     if started is None or not started.disks or disks == started.disks:
         return
     from kvmha.resources.virtual_domain import moved_disks

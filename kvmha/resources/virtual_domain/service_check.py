@@ -26,13 +26,15 @@ STATE_FILE = "VirtualDomain-service"
 the first of those without another cause, by the node's own; ``status_at`` and ``status_changes``, of libvirt's status
 file; ``outcome``. ``restarts`` outlives the process, for a node without a cluster."""
 
-FAILED, GIVEN_UP = "failed", "given-up"
+FAILED = "failed"
+GIVEN_UP = "given-up"
 
 RESERVE_S = 6.0
 """Seconds of a monitor that the probes may not use: the storage, the cluster and other guests are asked after them."""
 
-CONFIRM_S, RETRY_S = 30.0, 1.0
-"""For how long at most, and how often, the monitor that decides repeats the probes."""
+# For how long at most, and how often, the monitor that decides repeats the probes.
+CONFIRM_S = 30.0
+RETRY_S = 1.0
 
 BOOT_ANSWER_S = 5.0
 """Seconds for the probes while their failure counts for nothing."""
@@ -48,7 +50,10 @@ class ServiceCheck:
     """One monitor's look at the service of a guest that runs as this process."""
 
     def __init__(self, agent: VirtualDomain, guest: GuestIdentity, pid: int) -> None:
-        self._agent, self._host, self._guest, self._pid = agent, agent.host, guest, pid
+        self._agent = agent
+        self._host = agent.host
+        self._guest = guest
+        self._pid = pid
         self._stored = state_file.read(agent.host, STATE_FILE, agent.env.instance)
         is_own = self._stored.get("pid") == str(pid)
         self._run = dict(self._stored) if is_own else {"pid": str(pid), "restarts": self._stored.get("restarts", "")}
@@ -89,7 +94,8 @@ class ServiceCheck:
             self._host.sleep(RETRY_S)
 
     def _judge_failure(self, failure: Finding) -> Finding:
-        run, label = self._run, self._guest.label
+        run = self._run
+        label = self._guest.label
         detail = failure.reason.removeprefix(f"{label}: ")
         run.setdefault("began", f"{self._host.wall_clock():.0f}")
         if run.get("outcome") == GIVEN_UP:
@@ -191,8 +197,10 @@ class ServiceCheck:
         """Record whether the guest is restarted; if not, send an alert."""
         from kvmha.resources.virtual_domain import guest_alert, restart_count
 
-        agent, most = self._agent, service_check.MOST_RESTARTS
-        own_note, began = self._run.get("restarts", ""), float(self._run["began"])
+        agent = self._agent
+        most = service_check.MOST_RESTARTS
+        own_note = self._run.get("restarts", "")
+        began = float(self._run["began"])
         count = restart_count.read(agent, service_check.RESTARTS_ATTRIBUTE, own_note, failed_at=began)
         self._run["outcome"] = FAILED if count < most else GIVEN_UP
         self._note_restarts(min(count + 1, most))

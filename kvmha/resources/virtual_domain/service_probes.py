@@ -22,9 +22,16 @@ ENVIRONMENT_PREFIXES = ("OCF_", "HA_", "PCMK_")
 """Prefixes of the environment variables that the scripts get."""
 
 OWN_ERRORS = (
-    errno.ENETUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.EPERM, errno.EACCES,
-    errno.EMFILE, errno.ENFILE, errno.ENOBUFS,
-)  # fmt: skip
+    errno.ENETUNREACH,
+    errno.ENETDOWN,
+    errno.EADDRNOTAVAIL,
+    errno.EAFNOSUPPORT,
+    errno.EPERM,
+    errno.EACCES,
+    errno.EMFILE,
+    errno.ENFILE,
+    errno.ENOBUFS,
+)
 """Errors of connect(2) by which no packet has left for the guest."""
 
 LOOKUP_SHARE = 0.5
@@ -51,7 +58,8 @@ def list_probes(agent: VirtualDomain) -> tuple[str, ...]:
 
 def run_probes(agent: VirtualDomain, label: str, reserve: float) -> Finding:
     """Make the probes one after the other, up to the first that fails, and leave a reserve of the action's time."""
-    worst, probes = Finding(), list_probes(agent)
+    worst = Finding()
+    probes = list_probes(agent)
     for position, probe in enumerate(probes):
         share = max(agent.time_left(reserve) / (len(probes) - position), 0.1)
         worst = worse(worst, run_probe(agent, label, probe, share))
@@ -69,7 +77,8 @@ def run_probe(agent: VirtualDomain, label: str, probe: str, seconds: float) -> F
 def _probe_address(agent: VirtualDomain, label: str, probe: str, seconds: float) -> Finding:
     from kvmha.tools.network import service_probe
 
-    unasked, deadline = f"{label}: service not asked: {probe}", agent.host.now() + seconds
+    unasked = f"{label}: service not asked: {probe}"
+    deadline = agent.host.now() + seconds
     try:
         service = service_probe.parse(probe)
     except ValueError:

@@ -93,7 +93,8 @@ class GuestStart:
             return self._check_and_launch(definition, cluster_answer)
 
     def _check_and_launch(self, definition: Definition, cluster_answer: ClusterAnswer | None) -> int:
-        agent, guest = self.agent, definition.guest
+        agent = self.agent
+        guest = definition.guest
         self.retry.call(lambda: validation.check_domain(self.libvirt, definition))
         validation.check_node(agent)
         # Disks in a pool that is not active would seem to be missing.
@@ -200,7 +201,8 @@ class GuestStart:
 
     def _launch(self, definition: Definition) -> None:
         """Have libvirt restore the guest from its saved state, or boot it if there is none."""
-        agent, guest = self.agent, definition.guest
+        agent = self.agent
+        guest = definition.guest
         saved = saved_state.claim_memory_state(agent, guest, self.libvirt)
         if saved:
             try:

@@ -29,7 +29,8 @@ def check_start(agent: VirtualDomain, definition: Definition, cluster_answer: pe
     """
     guest = definition.guest
     try:
-        memory, disks = parse_memory(definition.xml), find_disks(agent.host, definition.xml)
+        memory = parse_memory(definition.xml)
+        disks = find_disks(agent.host, definition.xml)
     except DomainXmlError as error:
         raise OcfError(codes.ERR_INSTALLED, f"{agent.source}: {error}") from None
     checks_memory = agent.param("memory_check")

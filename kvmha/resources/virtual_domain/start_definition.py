@@ -45,7 +45,8 @@ def complete(agent: VirtualDomain, xml: str) -> str:
 
     calls = [functools.partial(_prepare, agent, disk) for disk in disks]
     answers = agent.host.call_in_parallel(calls, what="storage", timeout=min(LIMIT, agent.time_left() / 4))
-    chains, owned = {}, []
+    chains = {}
+    owned = []
     for disk, answer in zip((each.disk for each in disks), answers):
         if isinstance(answer, BaseException):
             agent.report.log(f"{disk.target}: its images are left to libvirt: {answer}", warning=True)
@@ -67,7 +68,9 @@ def _avoid_native_io(agent: VirtualDomain, xml: str) -> str:
 
 def _prepare(agent: VirtualDomain, written: WrittenDisk) -> tuple[Chain | None, bool]:
     """Return the images below a disk, and whether it was given to QEMU's user with all of them."""
-    host, disk, chain = agent.host, written.disk, _read_chain(agent, written.disk)
+    host = agent.host
+    disk = written.disk
+    chain = _read_chain(agent, written.disk)
     if not written.is_on_server or disk.names_owner or agent.param("hypervisor") != "qemu:///system":
         return chain, False
     user = guest_user.find_guest_user(host)

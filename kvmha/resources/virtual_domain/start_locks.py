@@ -30,9 +30,12 @@ class LockWait:
     """The attempts of one start."""
 
     def __init__(self, agent: VirtualDomain, definition: Definition) -> None:
-        self._agent, self._definition = agent, definition
+        self._agent = agent
+        self._definition = definition
         self._tpm_log = TPM_LOG.format(definition.guest.name)
-        self._attempt_at, self._tpm_log_size, self._lock_s = 0.0, 0, 0
+        self._attempt_at = 0.0
+        self._tpm_log_size = 0
+        self._lock_s = 0
         self._is_endless = False
 
     def note_attempt(self) -> None:
@@ -46,7 +49,8 @@ class LockWait:
 
         Raises OcfError when the action's time is up.
         """
-        agent, name = self._agent, self._definition.guest.name
+        agent = self._agent
+        name = self._definition.guest.name
         if not any(words in str(error) for words in LOCKED) and not self._is_tpm_locked():
             return False
         if not self._lock_s:

@@ -30,15 +30,19 @@ if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.awaited_guests import AwaitedGuests
 
-PROGRAM, ACTION = "/usr/lib/kvmha/wait-for-guests", "wait"
+PROGRAM = "/usr/lib/kvmha/wait-for-guests"
+ACTION = "wait"
 
-WATCHER_LOCK, RESUME_LOCK = f"{WAIT_FILE}-watcher", f"{WAIT_FILE}-resume"
+WATCHER_LOCK = f"{WAIT_FILE}-watcher"
+RESUME_LOCK = f"{WAIT_FILE}-resume"
 
-FIRST_ANSWER_S, ANSWER_S = 2.0, 5.0
-"""Seconds for a guest's answer: in the start, which holds up a transition, and afterwards."""
+# Seconds for a guest's answer: in the start, which holds up a transition, and afterwards.
+FIRST_ANSWER_S = 2.0
+ANSWER_S = 5.0
 
-INTERVAL_S, FRESH_S = 0.5, 3.0
-"""Seconds between two questions to the guests, and to the cluster."""
+# Seconds between two questions to the guests, and to the cluster.
+INTERVAL_S = 0.5
+FRESH_S = 3.0
 
 STEP_LIMIT_S = 3.0
 """Seconds for a lock, and for an answer of QEMU or of Pacemaker's attribute manager."""
@@ -48,7 +52,10 @@ class StartWait:
     """The wait of one guest. Its state file has ``pid``, ``is_over``, and as ``until`` the moment of the resume."""
 
     def __init__(self, agent: VirtualDomain, guest: GuestIdentity) -> None:
-        self._agent, self._host, self._guest, self._name = agent, agent.host, guest, agent.env.instance
+        self._agent = agent
+        self._host = agent.host
+        self._guest = guest
+        self._name = agent.env.instance
         self._awaited: AwaitedGuests | None = None
         self._silent: tuple[str, ...] = ()
 
@@ -65,7 +72,8 @@ class StartWait:
 
     def record(self) -> None:
         """Record the wait of a guest that has been started paused. Raises LibvirtError."""
-        status, libvirt = qemu_process.read_status(self._host, self._guest), self._agent.libvirt()
+        status = qemu_process.read_status(self._host, self._guest)
+        libvirt = self._agent.libvirt()
         if status is None or libvirt.has_run(self._guest):
             # It continues from libvirt's managed save, or no monitor would find it: nothing would end its pause.
             libvirt.resume(self._guest)
@@ -115,7 +123,8 @@ class StartWait:
         if lock is None:
             raise CommandTimeout((PROGRAM,), "is resuming the guest, and has not finished")
         try:
-            values, libvirt = self._read(), self._agent.libvirt()
+            values = self._read()
+            libvirt = self._agent.libvirt()
             if not values:
                 return False
             status = qemu_process.read_status(self._host, self._guest)

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
     from kvmha.tools.domain.disks import Image
     from kvmha.tools.pacemaker.crm_mon import NodeStatus
 
-FULL, LOST = "storage-full", "storage-lost"
-"""The kinds of faults, and of their alerts."""
+# The kinds of faults, and of their alerts.
+FULL = "storage-full"
+LOST = "storage-lost"
 
 FULL_POOL_FILE = "full-ceph-pools"
 """For each pool of Ceph, when this node has last ``alerted`` that it is full."""
@@ -87,7 +88,8 @@ def read_elsewhere(agent: VirtualDomain, disks: Sequence[WrittenDisk]) -> OtherN
     others = list_other_nodes(agent)
     if others is None:
         return OtherNodes(is_readable=False, is_lost=False)
-    access, limit = NodeAccess(agent.host, peer_check.own_name(agent), is_shared=False), answer_s(agent)
+    access = NodeAccess(agent.host, peer_check.own_name(agent), is_shared=False)
+    limit = answer_s(agent)
     images = [each.disk.image for each in disks]
     calls = [partial(_try_read_all, access.host_of(node.name), images, limit) for node in others]
     answers = agent.host.call_in_parallel(calls, what="the nodes", timeout=1.5 * limit + min(1.5, limit / 2))
@@ -108,7 +110,8 @@ def find_shared_fault(agent: VirtualDomain, status_xml: str) -> str:
     if lack := find_lack_of_room(agent, disks):
         return f"its storage {lack}"
     for each in disks:
-        image, error = each.disk.image, ""
+        image = each.disk.image
+        error = ""
         with contextlib.suppress(CommandError):
             error = disk_probe.try_read(agent.host, image, answer_s(agent))
         # storage_watch tells slow from silent where it can, and a server of NBD may serve only one client.
@@ -122,7 +125,8 @@ def report_full_pool(agent: VirtualDomain, status_xml: str, target: str) -> str:
     """Return that the pool of an RBD disk is full, and send an alert; nothing if it has room."""
     host = agent.host
     disks = [each for each in read_disks(host, status_xml) if each.disk.target == target]
-    lack, pool = find_lack_of_room(agent, disks), "".join(each.disk.image.name.partition("/")[0] for each in disks)
+    lack = find_lack_of_room(agent, disks)
+    pool = "".join(each.disk.image.name.partition("/")[0] for each in disks)
     alerted_at = float(state_file.read(host, FULL_POOL_FILE, pool).get("alerted", "-inf"))
     if lack and host.now() - alerted_at >= ALERT_INTERVAL_S:
         with contextlib.suppress(OSError):

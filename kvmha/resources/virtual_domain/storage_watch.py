@@ -18,7 +18,9 @@ if TYPE_CHECKING:
 STATE_FILE = "VirtualDomain-storage"
 """What is looked at, by kind and target, for the disks that ``disks`` names."""
 
-SERVER, DEVICE, RBD = "server", "device", "rbd"
+SERVER = "server"
+DEVICE = "device"
+RBD = "rbd"
 
 LIMIT = 10.0
 """Seconds without an answer after which storage stands still."""
@@ -29,7 +31,8 @@ KILLABLE = ("nfs", "nfs4", "ceph", "cifs", "smb3")
 
 def find_stall(agent: VirtualDomain, status_xml: str, disks: str) -> str:
     """Return which storage of a guest does not answer, or nothing. ``disks`` is of qemu_process.parse_disks."""
-    host, key = agent.host, " ".join(disks.split())
+    host = agent.host
+    key = " ".join(disks.split())
     limit = min(LIMIT, agent.time_left() / 3)
     deadline = host.now() + 2 * limit
     places = state_file.read(host, STATE_FILE, agent.env.instance)
@@ -57,7 +60,9 @@ def find_stall(agent: VirtualDomain, status_xml: str, disks: str) -> str:
 
 def _wait_for_device(host: Host, name: str, limit: float) -> None:
     """Return when a device has nothing under way, or has ended a request. Raises CommandTimeout, OSError."""
-    deadline, first, pause = host.now() + limit, None, 0.002
+    deadline = host.now() + limit
+    first = None
+    pause = 0.002
     while True:
         # Documentation/block/stat.rst: reads, writes and discards that have ended, and what is in flight.
         fields = host.read(f"/sys/class/block/{name}/stat").split()
@@ -91,11 +96,13 @@ def _find_places(agent: VirtualDomain, status_xml: str, key: str, limit: float) 
     from kvmha.storage.disks import find_written_disks
     from kvmha.tools.domain import DomainXmlError
 
-    host, names = agent.host, {}
+    host = agent.host
+    names = {}
     try:
         disks = host.call_with_timeout(lambda: find_written_disks(host, status_xml), what="storage", timeout=limit)
         for each in disks:
-            disk, mount = each.disk, each.mount
+            disk = each.disk
+            mount = each.mount
             if disk.image.protocol == RBD:
                 names[disk.image.name] = f"{RBD}:{disk.target}"
             elif mount is not None and each.is_on_server:

@@ -49,7 +49,8 @@ def _probe_errors(agent: VirtualDomain) -> list[str]:
 
 def _identity_errors(agent: VirtualDomain) -> list[str]:
     errors = []
-    config, domain = agent.param("config"), agent.param("domain")
+    config = agent.param("config")
+    domain = agent.param("domain")
     if not config and not domain:
         errors.append("neither config nor domain is set (one of them names the guest)")
     if config and domain:
@@ -89,7 +90,8 @@ def _save_errors(agent: VirtualDomain) -> list[str]:
 
 def _image_errors(agent: VirtualDomain) -> list[str]:
     errors = []
-    backingfile, folders = agent.param("backingfile"), agent.param("copyindirs").split()
+    backingfile = agent.param("backingfile")
+    folders = agent.param("copyindirs").split()
     if backingfile and not backingfile.startswith("/"):
         errors.append(f'backingfile="{backingfile}" is not an absolute path')
     if backingfile and agent.param("domain"):

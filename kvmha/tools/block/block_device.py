@@ -49,7 +49,8 @@ def name_of_number(host: Host, number: tuple[int, int]) -> str:
 
 def walk_down(host: Host, name: str) -> Iterator[str]:
     """Yield a device and all that it stands on: the disk of a partition, the devices below a volume or a mapping."""
-    waiting, seen = [name], set()
+    waiting = [name]
+    seen = set()
     while waiting:
         name = waiting.pop(0)
         if not name or name in seen:
@@ -169,7 +170,8 @@ def _read_nvme(host: Host, name: str) -> Transport | None:
     for folder in (each for each in folders if _read(host, f"{each}/transport") != "pcie"):
         times = {key: _read(host, f"{folder}/{key}") for key in ("fast_io_fail_tmo", "ctrl_loss_tmo", "kato")}
         key = "ctrl_loss_tmo" if _parse_seconds(times["fast_io_fail_tmo"]) is None else "fast_io_fail_tmo"
-        seconds, silence = _parse_seconds(times[key]), _parse_seconds(times["kato"]) or 0.0
+        seconds = _parse_seconds(times[key])
+        silence = _parse_seconds(times["kato"]) or 0.0
         setting = f"NVMe keep-alive {silence:g} s + {key} {times[key]}{'' if seconds is None else ' s'}"
         transports.append(
             Transport(

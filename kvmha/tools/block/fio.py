@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-TYPE_CHECKING = False
+from typing import TYPE_CHECKING
+
 if TYPE_CHECKING:
     from kvmha.host import Host
 
@@ -12,9 +13,19 @@ RUNTIME_S = 30
 def measure_argv(path: str) -> tuple[str, ...]:
     """Return the command that writes blocks of 4 KiB to a file of its own, each of them durably, and removes it."""
     return (
-        "fio", "--name=kvmha", _filename(path), "--size=16m", "--rw=randwrite", "--bs=4k", "--ioengine=sync",
-        "--fdatasync=1", "--time_based", f"--runtime={RUNTIME_S}", "--unlink=1", "--output-format=json",
-    )  # fmt: skip
+        "fio",
+        "--name=kvmha",
+        _filename(path),
+        "--size=16m",
+        "--rw=randwrite",
+        "--bs=4k",
+        "--ioengine=sync",
+        "--fdatasync=1",
+        "--time_based",
+        f"--runtime={RUNTIME_S}",
+        "--unlink=1",
+        "--output-format=json",
+    )
 
 
 def measure_sync_ms(host: Host, path: str) -> float:
@@ -30,9 +41,18 @@ def parse_sync_ms(text: str) -> float:
 def measure_read_ms(host: Host, device: str) -> float:
     """Return after how many milliseconds 99 of 100 reads of 4 KiB are finished. Raises CommandError, ValueError."""
     argv = (
-        "fio", "--readonly", "--name=kvmha", _filename(device), "--rw=randread", "--bs=4k", "--direct=1",
-        "--norandommap", "--time_based", f"--runtime={RUNTIME_S}", "--output-format=json",
-    )  # fmt: skip
+        "fio",
+        "--readonly",
+        "--name=kvmha",
+        _filename(device),
+        "--rw=randread",
+        "--bs=4k",
+        "--direct=1",
+        "--norandommap",
+        "--time_based",
+        f"--runtime={RUNTIME_S}",
+        "--output-format=json",
+    )
     return _parse_99th_ms(host.run(*argv, timeout=RUNTIME_S + 30.0).out, "read", "clat_ns", "reading")
 
 

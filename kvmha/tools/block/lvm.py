@@ -6,18 +6,19 @@ import contextlib
 import json
 import re
 import tempfile
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.host import CommandError
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from kvmha.host import Host
 
-TIMEOUT_S, DELTA_TIMEOUT_S = 60.0, 900.0
+TIMEOUT_S = 60.0
+DELTA_TIMEOUT_S = 900.0
 
 COLUMNS = (
     "vg_name,lv_name,segtype,pool_lv,origin,thin_id,lv_size,data_percent,metadata_percent,lv_tags,lv_dm_path,"
@@ -112,20 +113,28 @@ def parse_thin_volumes(text: str) -> tuple[ThinVolume, ...]:
     rows = json.loads(text)["report"][0]["lv"]
     pools = {
         (row["vg_name"], row["lv_name"]): ThinPool(
-            name=f"{row['vg_name']}/{row['lv_name']}", device=row["lv_dm_path"], size=int(row["lv_size"]),
-            data_percent=float(row["data_percent"] or 0), metadata_percent=float(row["metadata_percent"] or 0),
+            name=f"{row['vg_name']}/{row['lv_name']}",
+            device=row["lv_dm_path"],
+            size=int(row["lv_size"]),
+            data_percent=float(row["data_percent"] or 0),
+            metadata_percent=float(row["metadata_percent"] or 0),
         )
-        for row in rows if row["segtype"] == "thin-pool"
-    }  # fmt: skip
+        for row in rows
+        if row["segtype"] == "thin-pool"
+    }
     return tuple(
         ThinVolume(
-            name=f"{row['vg_name']}/{row['lv_name']}", device=row["lv_dm_path"],
+            name=f"{row['vg_name']}/{row['lv_name']}",
+            device=row["lv_dm_path"],
             device_number=(int(row["lv_kernel_major"]), int(row["lv_kernel_minor"])),
-            pool=pools[row["vg_name"], row["pool_lv"]], thin_id=row["thin_id"],
-            origin=row["origin"] and f"{row['vg_name']}/{row['origin']}", tags=tuple(row["lv_tags"].split(",")),
+            pool=pools[row["vg_name"], row["pool_lv"]],
+            thin_id=row["thin_id"],
+            origin=row["origin"] and f"{row['vg_name']}/{row['origin']}",
+            tags=tuple(row["lv_tags"].split(",")),
         )
-        for row in rows if row["segtype"] == "thin"
-    )  # fmt: skip
+        for row in rows
+        if row["segtype"] == "thin"
+    )
 
 
 def query_volumes(host: Host, group: str) -> dict[str, Volume]:
@@ -141,13 +150,18 @@ def parse_volumes(text: str, group: str) -> dict[str, Volume]:
     """Read the answer of lvs with GROUP_COLUMNS. Raises LookupError, ValueError."""
     volumes = (
         Volume(
-            name=f"{group}/{row['lv_name']}", is_thin_pool=row["segtype"] == "thin-pool", size=int(row["lv_size"]),
-            extent_size=int(row["vg_extent_size"]), data_percent=float(row["data_percent"] or 0),
-            metadata_percent=float(row["metadata_percent"] or 0), zeroes_blocks=row["zero"] == "1",
-            origin=row["origin"] and f"{group}/{row['origin']}", tags=tuple(row["lv_tags"].split(",")),
+            name=f"{group}/{row['lv_name']}",
+            is_thin_pool=row["segtype"] == "thin-pool",
+            size=int(row["lv_size"]),
+            extent_size=int(row["vg_extent_size"]),
+            data_percent=float(row["data_percent"] or 0),
+            metadata_percent=float(row["metadata_percent"] or 0),
+            zeroes_blocks=row["zero"] == "1",
+            origin=row["origin"] and f"{group}/{row['origin']}",
+            tags=tuple(row["lv_tags"].split(",")),
         )
         for row in json.loads(text)["report"][0]["lv"]
-    )  # fmt: skip
+    )
     return {volume.name: volume for volume in volumes}
 
 
@@ -226,9 +240,12 @@ def query_delta(host: Host, older: ThinVolume, newer: ThinVolume, size: int) -> 
 def parse_delta(xml: str, size: int) -> Delta:
     """Read the answer of thin_delta. Raises KeyError, ValueError, ParseError."""
     root = ElementTree.fromstring(xml)
-    block, (diff,) = int(root.attrib["data_block_size"]) * SECTOR, root.findall("diff")
+    block = int(root.attrib["data_block_size"]) * SECTOR
+    (diff,) = root.findall("diff")
     ranges = sorted((int(part.attrib["begin"]) * block, int(part.attrib["length"]) * block, part.tag) for part in diff)
-    changed, unmapped, mapped_until = [], [], 0
+    changed = []
+    unmapped = []
+    mapped_until = 0
     for start, length, kind in ranges:
         if start >= size:
             break

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.policy import thin_layout
@@ -11,12 +12,12 @@ from kvmha.policy.thin_room import Space
 from kvmha.record import Record
 from kvmha.tools.block import block_device, dmsetup, lvm
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
-NO_SPACE_TIMEOUT, DEFAULT_TIMEOUT = "/sys/module/dm_thin_pool/parameters/no_space_timeout", "60"
-"""Seconds after which a full pool fails the writes that wait; with 0 never. It is read when a pool becomes full."""
+# Seconds after which a full pool fails the writes that wait; with 0 never. It is read when a pool becomes full.
+NO_SPACE_TIMEOUT = "/sys/module/dm_thin_pool/parameters/no_space_timeout"
+DEFAULT_TIMEOUT = "60"
 
 STATUS_TIMEOUT_S = 10.0
 
@@ -44,7 +45,8 @@ class Group(Record):
 def query_spaces(host: Host, names: list[str]) -> dict[str, PoolSpace]:
     """Return those of these pools, such as vg0/pool, that have active volumes. Starts no I/O. Raises CommandError."""
     text = host.run(*dmsetup.THIN_POOLS_ARGV, timeout=STATUS_TIMEOUT_S).out
-    full, spaces = dmsetup.parse_full_thin_pools(text), {}
+    full = dmsetup.parse_full_thin_pools(text)
+    spaces = {}
     lines = {mapped: rest.split() for mapped, _, rest in (line.partition(": ") for line in text.splitlines())}
     for name in names:
         mapped = f"{name.replace('-', '--').replace('/', '-')}-tpool"
@@ -87,11 +89,24 @@ def _query_rows(host: Host, argv: tuple[str, ...], kind: str) -> list[dict[str, 
 
 def create_argv(name: str, free: int) -> tuple[str, ...]:
     """Return the command that makes a pool, such as vg0/pool, in a volume group with so many free bytes."""
-    (group, _, own_name), (chunk, metadata) = name.partition("/"), thin_layout.choose_sizes(free)
+    (group, _, own_name) = name.partition("/")
+    (chunk, metadata) = thin_layout.choose_sizes(free)
     return (
-        "lvcreate", "--type", "thin-pool", "--extents", "90%FREE", "--chunksize", f"{chunk >> 10}k",
-        "--poolmetadatasize", f"{metadata >> 20}m", "--zero", "y", "--name", own_name, group,
-    )  # fmt: skip
+        "lvcreate",
+        "--type",
+        "thin-pool",
+        "--extents",
+        "90%FREE",
+        "--chunksize",
+        f"{chunk >> 10}k",
+        "--poolmetadatasize",
+        f"{metadata >> 20}m",
+        "--zero",
+        "y",
+        "--name",
+        own_name,
+        group,
+    )
 
 
 def format_remedy(host: Host, name: str) -> str:

@@ -8,7 +8,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Completed, Host
 
-OK, WARNING = "HEALTH_OK", "HEALTH_WARN"
+OK = "HEALTH_OK"
+WARNING = "HEALTH_WARN"
 
 LIST_POOLS = ("osd", "pool", "ls", "detail", "--format=json")
 

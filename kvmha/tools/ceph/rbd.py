@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import errno
+from typing import TYPE_CHECKING
 
 from kvmha.tools.ceph import cluster
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
@@ -20,7 +20,8 @@ class Rbd:
     """The commands of one user. Methods raise CommandError."""
 
     def __init__(self, host: Host, user: str) -> None:
-        self._host, self._user = host, user
+        self._host = host
+        self._user = user
 
     def _run(self, *words: str, timeout: float = 0.0) -> None:
         cluster.require_success(cluster.run_as(self._host, self._user, "rbd", *words, timeout=timeout))

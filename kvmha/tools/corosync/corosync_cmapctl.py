@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.node_facts import RoundTrip
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 

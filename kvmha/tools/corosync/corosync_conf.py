@@ -18,8 +18,9 @@ TEST_ARGV = ("/usr/sbin/corosync", "-t")
 CONFIG_ERROR_CODES = (7, 8)
 """Exit codes for a configuration that corosync does not take (COROSYNC_DONE_LOGCONFIGREAD and _MAINCONFIGREAD)."""
 
-BYTE_ORDER_MARK, NO_BREAK_SPACE = "\ufeff", "\u00a0"
-"""What editors and web pages put into a text unasked."""
+# What editors and web pages put into a text unasked.
+BYTE_ORDER_MARK = "\ufeff"
+NO_BREAK_SPACE = "\u00a0"
 
 YES = ("yes", "true", "on", "1")
 
@@ -83,7 +84,8 @@ class _OpenSection:
     """A section whose end has not come yet."""
 
     def __init__(self, name: str, line: int) -> None:
-        self.name, self.line = name, line
+        self.name = name
+        self.line = line
         self.values: list[tuple[str, str]] = []
         self.sections: list[Section] = []
 
@@ -135,7 +137,8 @@ def parse(text: str) -> Section:
 
 def votes_error(root: Section) -> str:
     """Return why corosync does not start with what a file says of votes, or cannot mean it; empty for no reason."""
-    quorum, nodes = root.section("quorum"), root.section("nodelist").all("node")
+    quorum = root.section("quorum")
+    nodes = root.section("nodelist").all("node")
     for section in (*nodes, quorum, quorum.section("device")):
         for key in VOTES[section.name]:
             text = section.value(key)
@@ -163,7 +166,8 @@ def replace_totem(text: str, values: Mapping[str, str | None]) -> str:
 
 def replace_link(text: str, number: str, values: Mapping[str, str | None]) -> str:
     """Return the text with these keys of a link's section set, as ``replace_totem`` does. Raises CorosyncConfError."""
-    totem, lines = parse(text).section("totem"), text.splitlines()
+    totem = parse(text).section("totem")
+    lines = text.splitlines()
     for place, link in enumerate(totem.all("interface")):
         if link.value("linknumber", str(place)) == number:
             return _replace_keys(lines, link.line, values, "        ")
@@ -200,7 +204,9 @@ def _change_of_depth(line: str) -> int:
 
 
 def _replace_keys(lines: list[str], start: int, values: Mapping[str, str | None], indent: str) -> str:
-    end, depth, kept = _find_end(lines, start), 0, []
+    end = _find_end(lines, start)
+    depth = 0
+    kept = []
     for line in lines[start:end]:
         depth += _change_of_depth(line)
         if depth or line.partition(":")[0].strip() not in values:

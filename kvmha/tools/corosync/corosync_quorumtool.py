@@ -82,9 +82,7 @@ def _member(columns: list[str]) -> MemberVotes:
     if columns[2] == "Qdevice":
         return MemberVotes(id=columns[0], name=columns[2], votes=int(columns[1]), is_local=False)
     is_local = columns[-1] == "(local)"
-    return MemberVotes(
-        id=columns[0], name=columns[-2 if is_local else -1], votes=int(columns[1]), is_local=is_local
-    )  # fmt: skip
+    return MemberVotes(id=columns[0], name=columns[-2 if is_local else -1], votes=int(columns[1]), is_local=is_local)
 
 
 def _number(text: str) -> int | None:

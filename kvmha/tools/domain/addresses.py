@@ -10,12 +10,12 @@ addresses stays the same as the definition that was made from it.
 from __future__ import annotations
 
 import html
+from typing import TYPE_CHECKING
 
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.device_pairs import disk_bus, name_companion, pair_devices
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from xml.etree.ElementTree import Element
@@ -24,9 +24,26 @@ if TYPE_CHECKING:
     """The type and the index of a controller."""
 
 ADDRESSED = (
-    "disk", "interface", "hostdev", "controller", "memballoon", "rng", "video", "sound", "watchdog", "filesystem",
-    "shmem", "vsock", "input", "channel", "serial", "redirdev", "hub", "smartcard", "crypto",
-)  # fmt: skip
+    "disk",
+    "interface",
+    "hostdev",
+    "controller",
+    "memballoon",
+    "rng",
+    "video",
+    "sound",
+    "watchdog",
+    "filesystem",
+    "shmem",
+    "vsock",
+    "input",
+    "channel",
+    "serial",
+    "redirdev",
+    "hub",
+    "smartcard",
+    "crypto",
+)
 
 WITHOUT_ADDRESS = ("none", "pci-root", "pcie-root", "fdc", "itco", "ib700", "pcspk", "sb16", "ramfb")
 """The models and types among those to which libvirt gives none."""
@@ -86,7 +103,8 @@ def _needs_address(device: Element) -> bool:
 def is_complete(xml: str) -> bool:
     """Tell whether a definition leaves libvirt no address to choose, and no device with one to add."""
     domain = parse_tree(xml)
-    devices, controllers = domain.findall("devices/*"), list_controllers(domain)
+    devices = domain.findall("devices/*")
+    controllers = list_controllers(domain)
     return (
         {("pci", 0), ("usb", 0), *filter(None, map(find_controller, devices))} <= controllers.keys()
         and not _list_implied(domain)
@@ -109,21 +127,26 @@ def inherit(xml: str, donor: str) -> str:
 
     What it says itself holds; a device whose place is taken stays without an address. Raises DomainXmlError.
     """
-    domain, other = parse_tree(xml), parse_tree(donor or "<domain/>")
+    domain = parse_tree(xml)
+    other = parse_tree(donor or "<domain/>")
     if _is_q35(domain) != _is_q35(other) or other.find("devices/*/address") is None:
         return xml
     pairs = pair_devices(domain, other)
     xml = _number_controllers(xml, domain, pairs)
-    text, own, given = DomainText(xml), list_controllers(domain), list_controllers(other)
+    text = DomainText(xml)
+    own = list_controllers(domain)
+    given = list_controllers(other)
     # A bus of another kind may not have the place.
     rebuilt = {
-        key for key in own.keys() & given.keys()
+        key
+        for key in own.keys() & given.keys()
         if key[0] in ("pci", "usb") and any(own[key].get(name) != given[key].get(name) for name in ("model", "ports"))
-    }  # fmt: skip
+    }
     taken = set(map(find_place, domain.findall("devices/*")))
 
     def take_address(device: Element) -> str:
-        address, place = find_address(device), find_place(device)
+        address = find_address(device)
+        place = find_place(device)
         if address is None or place in taken or find_controller(device) in rebuilt:
             return ""
         taken.add(place)
@@ -152,16 +175,18 @@ def _number_controllers(xml: str, domain: Element, pairs: dict[Element, Element]
     """Give controllers the index and the model of their partners, in the text and in its tree."""
     text = DomainText(xml)
     for controller, element in zip(domain.findall("devices/controller"), text.find("devices/controller")):
-        for name in ("index", "model") if controller in pairs else ():
-            if name not in controller.attrib and (value := pairs[controller].get(name)):
-                controller.set(name, value)
-                text.set_attribute(element, name, value)
+        if controller in pairs:
+            for name in ("index", "model"):
+                if name not in controller.attrib and (value := pairs[controller].get(name)):
+                    controller.set(name, value)
+                    text.set_attribute(element, name, value)
     return text.text
 
 
 def _list_lacking(domain: Element, donor: Element, paired: set[Element]) -> list[Element]:
     """Return the donor's controllers and implied devices that a definition lacks, and has a use for."""
-    own, implied = list_controllers(domain), _list_implied(domain)
+    own = list_controllers(domain)
+    implied = _list_implied(domain)
     used = set(map(find_controller, domain.findall("devices/*")))
     if domain.find("devices/console/target[@type='virtio']") is not None:
         used.add(("virtio-serial", 0))
@@ -193,7 +218,8 @@ def _format_parts(device: Element) -> str:
 
 
 def _add_devices(xml: str, devices: Iterable[str]) -> str:
-    text, new = DomainText(xml), list(devices)
+    text = DomainText(xml)
+    new = list(devices)
     if new and text.find("devices"):
         text.append(text.find("devices")[0], new)
     elif new:
@@ -216,7 +242,8 @@ def drop_stale(xml: str, known: str) -> str:
 
 def _drop_other_chipset(xml: str) -> str:
     """Return a definition without its PCI layout if the root of that is not its chipset's."""
-    text, domain = DomainText(xml), parse_tree(xml)
+    text = DomainText(xml)
+    domain = parse_tree(xml)
     if domain.find(f"devices/controller[@model='{'pci-root' if _is_q35(domain) else 'pcie-root'}']") is None:
         return xml
     for device, element in zip(domain.findall("devices/*"), text.list_devices()):
@@ -250,8 +277,10 @@ def plan_plugging(xml: str, disk: Element, running: str) -> list[Element] | None
 
     None if the guest has no such PCI slot, or not a free one.
     """
-    now, key = parse_tree(running), find_controller(disk)
-    present, defined = list_controllers(now), list_controllers(parse_tree(xml))
+    now = parse_tree(running)
+    key = find_controller(disk)
+    present = list_controllers(now)
+    defined = list_controllers(parse_tree(xml))
     is_lacking = key is not None and key[0] in ON_DEMAND and key not in present and key in defined
     devices = [defined[key], disk] if key is not None and is_lacking else [disk]
     bus = find_controller(devices[0])

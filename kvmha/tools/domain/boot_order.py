@@ -18,13 +18,15 @@ if TYPE_CHECKING:
 KINDS = {"hd": "disk", "cdrom": "cdrom", "fd": "floppy", "network": "interface"}
 """By ``<boot dev>``, the kind of device of which libvirt takes the first."""
 
-ONCE_URI, ONCE_TAG = "urn:kvmha:boot-once:1", "kvmha-boot:once"
-"""Of the metadata that name the drive from which the agent's next start boots."""
+# Of the metadata that name the drive from which the agent's next start boots.
+ONCE_URI = "urn:kvmha:boot-once:1"
+ONCE_TAG = "kvmha-boot:once"
 
-INSTALLER_URI, INSTALLER_TAG = "urn:kvmha:installer:1", "kvmha-installer:installer"
-"""Of the metadata that name the file from which guest create has a guest installed.
-
-Without its folder: a running guest keeps them, and an image whose path it has is not removed."""
+# Of the metadata that name the file from which guest create has a guest installed.
+#
+# Without its folder: a running guest keeps them, and an image whose path it has is not removed.
+INSTALLER_URI = "urn:kvmha:installer:1"
+INSTALLER_TAG = "kvmha-installer:installer"
 
 
 class Firmware(Record):
@@ -43,9 +45,10 @@ def read_firmware(xml: str) -> Firmware:
     secure = ("os/loader[@secure='yes']", "os/firmware/feature[@name='secure-boot'][@enabled='yes']")
     has_no_keys = domain.find("os/firmware/feature[@name='enrolled-keys'][@enabled='no']") is not None
     return Firmware(
-        kind="uefi" if is_uefi else "bios", tpm=domain.find("devices/tpm") is not None,
+        kind="uefi" if is_uefi else "bios",
+        tpm=domain.find("devices/tpm") is not None,
         secure_boot=any(domain.find(path) is not None for path in secure) and not has_no_keys,
-    )  # fmt: skip
+    )
 
 
 def _name_device(device: Element) -> str:
@@ -65,7 +68,8 @@ def read_order(xml: str) -> tuple[str, ...]:
     if ordered := domain.findall("devices/*[boot]"):
         ordered.sort(key=lambda device: parse_number(find_attribute(device, "boot", "order")))
         return tuple(map(_name_device, ordered))
-    disks, first = domain.findall("devices/disk"), {}
+    disks = domain.findall("devices/disk")
+    first = {}
     # libvirt keeps the disks of a bus together, by their targets (virDomainDiskInsert).
     buses = [disk_bus(disk) for disk in disks]
     disks.sort(key=lambda disk: (buses.index(disk_bus(disk)), len(_name_device(disk)), _name_device(disk)))

@@ -14,9 +14,15 @@ BUSES = {"vd": "virtio", "sd": "scsi", "hd": "ide", "fd": "fdc", "ub": "usb"}
 """The bus that libvirt takes from the beginning of a disk's target."""
 
 TRAITS = (
-    (".", "type"), (".", "model"), (".", "name"), ("target", "name"), ("target", "dir"), ("target", "port"),
-    ("model", "type"), ("source", "dev"),
-)  # fmt: skip
+    (".", "type"),
+    (".", "model"),
+    (".", "name"),
+    ("target", "name"),
+    ("target", "dir"),
+    ("target", "port"),
+    ("model", "type"),
+    ("source", "dev"),
+)
 """What tells other devices of one kind from each other."""
 
 
@@ -51,7 +57,8 @@ def pair_devices(domain: Element, other: Element) -> dict[Element, Element]:
 def _read_keys(device: Element) -> tuple[object, object, object]:
     """Return what makes a device the same as another, the surest first; None says nothing."""
     if device.tag == "disk":
-        disk, bus = read_disk(device), disk_bus(device)
+        disk = read_disk(device)
+        bus = disk_bus(device)
         # On other buses the target stands for the address, which the next disk with that target would get too.
         return (bus, disk.image.label) if disk.image.label and bus == "virtio" else None, (bus, disk.target), None
     if device.tag == "interface":
@@ -61,7 +68,8 @@ def _read_keys(device: Element) -> tuple[object, object, object]:
         kind = (device.get("type"), device.get("model"))
         return (kind, name_source(device)), kind, None
     if device.tag == "controller":
-        kind, index = (device.get("type"), name_companion(device)), device.get("index")
+        kind = (device.get("type"), name_companion(device))
+        index = device.get("index")
         return None if index is None else (kind, parse_number(index)), kind if device.get("model") else None, kind
     default = {"input": "usb" if device.get("type") == "tablet" else "ps2", "serial": "isa-serial"}.get(device.tag, "")
     bus = device.get("bus") or find_attribute(device, "target", "type") or default
@@ -71,7 +79,8 @@ def _read_keys(device: Element) -> tuple[object, object, object]:
 def _has_traits(partner: Element, device: Element) -> bool:
     """Tell whether a partner has all that a device says of itself, where its keys do not tell."""
     if device.tag == "controller":
-        index, has_model = device.get("index"), device.get("model") in (None, partner.get("model"))
+        index = device.get("index")
+        has_model = device.get("model") in (None, partner.get("model"))
         if index is None:
             return has_model
         # Where a bus can be depends on its model: piix3-uhci has one place only.

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.migration_devices import GuestDevice
 from kvmha.tools.domain import QEMU_ARGUMENTS, parse_tree
 from kvmha.tools.domain.disks import PATH_ATTRIBUTES, read_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from xml.etree.ElementTree import Element
@@ -16,9 +17,29 @@ IMMOVABLE_FORMATS = ("parallels", "qcow", "vdi", "vhdx", "vmdk", "vpc")
 
 CHECKED_DEVICES = ("disk", "filesystem", "hostdev", "interface", "memory", "redirdev", "shmem", "tpm")
 MOVABLE_DEVICES = (
-    "audio", "channel", "console", "controller", "emulator", "graphics", "hub", "input", "iommu", "lease", "memballoon",
-    "nvram", "panic", "parallel", "redirfilter", "rng", "serial", "smartcard", "sound", "video", "vsock", "watchdog",
-)  # fmt: skip
+    "audio",
+    "channel",
+    "console",
+    "controller",
+    "emulator",
+    "graphics",
+    "hub",
+    "input",
+    "iommu",
+    "lease",
+    "memballoon",
+    "nvram",
+    "panic",
+    "parallel",
+    "redirfilter",
+    "rng",
+    "serial",
+    "smartcard",
+    "sound",
+    "video",
+    "vsock",
+    "watchdog",
+)
 """The other devices of libvirt 9.0 (its domaincommon.rng): they move, but for what is looked for in them below."""
 
 MOVABLE_MEMORY = ("", "dimm", "virtio-mem")
@@ -83,9 +104,15 @@ def _has_invtsc(cpu: Element | None) -> bool:
 
 def _disks(domain: Element) -> Iterator[GuestDevice]:
     device_kinds = {
-        "network": "disk-shared", "file": "disk-file", "block": "disk-block", "dir": "disk-file",
-        "volume": "disk-volume", "nvme": "disk-nvme", "vhostuser": "disk-vhost", "vhostvdpa": "disk-vhost",
-    }  # fmt: skip
+        "network": "disk-shared",
+        "file": "disk-file",
+        "block": "disk-block",
+        "dir": "disk-file",
+        "volume": "disk-volume",
+        "nvme": "disk-nvme",
+        "vhostuser": "disk-vhost",
+        "vhostvdpa": "disk-vhost",
+    }
     for disk in read_disks(domain):
         image = disk.image
         if not image.label and (disk.is_drive or image.kind in PATH_ATTRIBUTES):
@@ -105,12 +132,17 @@ def _disks(domain: Element) -> Iterator[GuestDevice]:
 
 def _interfaces(domain: Element) -> Iterator[GuestDevice]:
     device_kinds = {
-        "bridge": "interface-bridge", "network": "interface-network", "direct": "interface-direct",
-        "user": "interface-user", "hostdev": "interface-hostdev", "vhostuser": "interface-vhostuser",
+        "bridge": "interface-bridge",
+        "network": "interface-network",
+        "direct": "interface-direct",
+        "user": "interface-user",
+        "hostdev": "interface-hostdev",
+        "vhostuser": "interface-vhostuser",
         "vdpa": "interface-vdpa",
-    }  # fmt: skip
+    }
     for interface in domain.findall("devices/interface"):
-        kind, source = interface.get("type", ""), interface.find("source")
+        kind = interface.get("type", "")
+        source = interface.find("source")
         # A running guest's network names its bridge as well.
         attributes = ("network", "bridge") if kind == "network" else ("bridge", "network", "dev", "path")
         name = (
@@ -158,7 +190,8 @@ def _other_devices(domain: Element) -> Iterator[GuestDevice]:
         is_own = shared.get("role") == "master" and shared.find("model[@type='ivshmem']") is None
         yield GuestDevice(kind="shmem-own" if is_own else "shmem", name=f"shmem {shared.get('name', '')}".strip())
     for folder in devices.findall("filesystem"):
-        driver, target = folder.find("driver"), folder.find("target")
+        driver = folder.find("driver")
+        target = folder.find("target")
         is_virtiofs = driver is not None and driver.get("type") == "virtiofs"
         name = target.get("dir", "") if target is not None else ""
         yield GuestDevice(kind="filesystem-virtiofs" if is_virtiofs else "filesystem-9p", name=name or "filesystem")
@@ -194,27 +227,29 @@ def _other_devices(domain: Element) -> Iterator[GuestDevice]:
 def _immovable_devices(domain: Element) -> Iterator[GuestDevice]:
     """Yield what QEMU 7.2 does not move (--only-migratable), and what nobody knows here."""
     devices = domain.find("devices")
-    for device in devices if devices is not None else ():
-        tag, kind = str(device.tag), device.get("type", "")
-        if tag not in CHECKED_DEVICES and tag not in MOVABLE_DEVICES:
-            yield GuestDevice(kind="device-unknown", name=tag)
-        elif tag == "input" and kind in ("passthrough", "evdev"):
-            source = device.find("source")
-            path = (source.get("evdev", "") or source.get("dev", "")) if source is not None else ""
-            yield GuestDevice(
-                kind="input-host" if kind == "passthrough" else "chardev-host", name=f"input {path}".strip()
-            )
-        elif tag == "sound" and device.get("model") == "usb":
-            yield GuestDevice(kind="usb-stuck", name="sound (usb-audio)")
-        elif tag == "interface" and device.find("model[@type='usb-net']") is not None:
-            yield GuestDevice(kind="usb-stuck", name="interface (usb-net)")
-        elif tag == "serial" and device.find("target[@type='usb-serial']") is not None:
-            yield GuestDevice(kind="usb-stuck", name="serial (usb-serial)")
-        elif tag == "iommu" and device.get("model") == "amd":
-            yield GuestDevice(kind="device-unknown", name="iommu (amd)")
-        elif tag == "video" and device.find("driver[@name='vhostuser']") is not None:
-            yield GuestDevice(kind="device-unknown", name="video (vhostuser)")
-        elif tag == "video" and device.find("model/acceleration[@accel3d='yes']") is not None:
-            yield GuestDevice(kind="video-3d", name="video")
-        elif tag == "smartcard" and device.get("mode") in ("host", "host-certificates"):
-            yield GuestDevice(kind="smartcard-host", name="smartcard")
+    if devices is not None:
+        for device in devices:
+            tag = str(device.tag)
+            kind = device.get("type", "")
+            if tag not in CHECKED_DEVICES and tag not in MOVABLE_DEVICES:
+                yield GuestDevice(kind="device-unknown", name=tag)
+            elif tag == "input" and kind in ("passthrough", "evdev"):
+                source = device.find("source")
+                path = (source.get("evdev", "") or source.get("dev", "")) if source is not None else ""
+                yield GuestDevice(
+                    kind="input-host" if kind == "passthrough" else "chardev-host", name=f"input {path}".strip()
+                )
+            elif tag == "sound" and device.get("model") == "usb":
+                yield GuestDevice(kind="usb-stuck", name="sound (usb-audio)")
+            elif tag == "interface" and device.find("model[@type='usb-net']") is not None:
+                yield GuestDevice(kind="usb-stuck", name="interface (usb-net)")
+            elif tag == "serial" and device.find("target[@type='usb-serial']") is not None:
+                yield GuestDevice(kind="usb-stuck", name="serial (usb-serial)")
+            elif tag == "iommu" and device.get("model") == "amd":
+                yield GuestDevice(kind="device-unknown", name="iommu (amd)")
+            elif tag == "video" and device.find("driver[@name='vhostuser']") is not None:
+                yield GuestDevice(kind="device-unknown", name="video (vhostuser)")
+            elif tag == "video" and device.find("model/acceleration[@accel3d='yes']") is not None:
+                yield GuestDevice(kind="video-3d", name="video")
+            elif tag == "smartcard" and device.get("mode") in ("host", "host-certificates"):
+                yield GuestDevice(kind="smartcard-host", name="smartcard")

@@ -6,6 +6,7 @@ What libvirt adds by itself to a definition that somebody wrote does not count: 
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.disk_elements import NATIVE, THREADS
@@ -14,7 +15,6 @@ from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.domain.needs import find_host_devices
 from kvmha.tools.domain.sizes import forget_plugging
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from xml.etree.ElementTree import Element
@@ -59,7 +59,8 @@ FREE_TEXTS = re.compile(r"(description|sysinfo|commandline|override|bootloader_a
 
 def describe_differences(old: str, new: str, *, hides_texts: bool = False) -> list[str]:
     """Return a line for each setting or device that is another in ``new``. Raises DomainXmlError."""
-    before, after = _read_parts(old), _read_parts(new)
+    before = _read_parts(old)
+    after = _read_parts(new)
     lines = []
     for name in dict.fromkeys((*before, *after)):
         changes = _compare(name, before, after)
@@ -82,7 +83,9 @@ def find_dropped(current: str, earlier: Iterable[str], running: str) -> list[str
 
     There the guest has what one of the ``earlier`` definitions had. Raises DomainXmlError.
     """
-    wanted, now, olds = _read_parts(current), _read_parts(running), [_read_parts(xml) for xml in earlier]
+    wanted = _read_parts(current)
+    now = _read_parts(running)
+    olds = [_read_parts(xml) for xml in earlier]
     return [
         name
         for name in dict.fromkeys((*wanted, *now))
@@ -103,7 +106,8 @@ def _compare(name: str, before: Parts, after: Parts) -> dict[str, tuple[str | No
     """Return the old and the new value in each place of a part where they differ."""
     if (name not in before or name not in after) and ADDED_PARTS.fullmatch(name):
         return {}
-    old, new = before.get(name, {}), after.get(name, {})
+    old = before.get(name, {})
+    new = after.get(name, {})
     pairs = {place: (old.get(place), new.get(place)) for place in (*old, *new) if old.get(place) != new.get(place)}
     return {
         place: values
@@ -114,7 +118,8 @@ def _compare(name: str, before: Parts, after: Parts) -> dict[str, tuple[str | No
 
 
 def _read_parts(xml: str) -> Parts:
-    domain, memory = parse_tree(xml), parse_memory(xml)
+    domain = parse_tree(xml)
+    memory = parse_memory(xml)
     forget_plugging(domain)
     forget_io_on_drbd(domain)
     _respell_host_devices(domain)

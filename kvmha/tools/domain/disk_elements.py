@@ -121,10 +121,12 @@ def format_element(element: Element) -> str:
 
 def add_disk(xml: str, disk: Element, *, target: str, bus: str, serial: str) -> str:
     """Return a definition with a pool's disk behind its others. It meets errors as the boot disk does."""
-    disk, boot_disk = copy.deepcopy(disk), find_element(xml, find_boot_disk(xml))
+    disk = copy.deepcopy(disk)
+    boot_disk = find_element(xml, find_boot_disk(xml))
     policy = "" if boot_disk is None else read_disk(boot_disk).error_policy
-    for driver in disk.findall("driver") if policy else ():
-        driver.set("error_policy", policy)
+    if policy:
+        for driver in disk.findall("driver"):
+            driver.set("error_policy", policy)
     ElementTree.SubElement(disk, "target", dev=target, bus=bus)
     ElementTree.SubElement(disk, "serial").text = serial
     text = DomainText(xml)
@@ -154,7 +156,7 @@ def replace_storage(xml: str, target: str, storage: Element) -> str:
         if "target" in children and children["target"].attributes.get("dev") == target:
             # Another kind of I/O is the administrator's choice, and works on any storage.
             follows = children["driver"].attributes.get("io", NATIVE) == NATIVE
-            for name in (*STORAGE_SETTINGS, *["io"] * follows):
+            for name in (*STORAGE_SETTINGS, *(["io"] if follows else [])):
                 if value := find_attribute(storage, "driver", name):
                     text.set_attribute(children["driver"], name, value)
                 else:

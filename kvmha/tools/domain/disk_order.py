@@ -5,12 +5,13 @@ libvirt gives a new disk the first free slot. If that is one that a card has lef
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.addresses import ROOT_PORT, list_controllers
 from kvmha.tools.domain.device_pairs import disk_bus
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from xml.etree.ElementTree import Element
@@ -26,7 +27,8 @@ def place_new_disks(xml: str, running: str = "") -> str:
 
     It is left to libvirt where that does the same, or no slot behind them is free, also in the ``running`` guest.
     """
-    domain, text = parse_tree(xml), DomainText(xml)
+    domain = parse_tree(xml)
+    text = DomainText(xml)
     free = _list_free(domain)
     if running:
         free &= _list_free(parse_tree(running))

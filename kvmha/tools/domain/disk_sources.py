@@ -58,7 +58,8 @@ def _move_disk(text: DomainText, target_start: int, running: Element) -> None:
     """Change the disk whose element ``target`` starts there."""
     from xml.etree import ElementTree
 
-    moved, new = read_disk(running), ""
+    moved = read_disk(running)
+    new = ""
     if running.find("source") is None:
         return
     # A header names the image below it, and not the secrets with which that is opened.

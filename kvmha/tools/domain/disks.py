@@ -18,9 +18,18 @@ PATH_ATTRIBUTES = {"file": "file", "block": "dev", "dir": "dir"}
 """By type of a disk, the attribute of its source that is a path of the node."""
 
 KNOWN_IN_SOURCE = (
-    "auth", "encryption", "host", "slices", "seclabel", "privateData", "reservations", "config", "timeout",
-    "readahead", "reconnect",
-)  # fmt: skip
+    "auth",
+    "encryption",
+    "host",
+    "slices",
+    "seclabel",
+    "privateData",
+    "reservations",
+    "config",
+    "timeout",
+    "readahead",
+    "reconnect",
+)
 """The elements of a source that are read here, or do not change which bytes the guest sees."""
 
 
@@ -146,11 +155,13 @@ def read_disks(domain: Element) -> tuple[Disk, ...]:
 
 def read_disk(disk: Element, *, names_owner: bool = False) -> Disk:
     """Return the disk of an element."""
-    chain, below = [], disk.find("backingStore")
+    chain = []
+    below = disk.find("backingStore")
     while below is not None and below.find("source") is not None:
         chain.append(_read_image(below, find_attribute(below, "format", "type")))
         below = below.find("backingStore")
-    merged, device = disk.find("mirror[@job='active-commit']"), disk.get("device", "disk")
+    merged = disk.find("mirror[@job='active-commit']")
+    device = disk.get("device", "disk")
     return Disk(
         target=find_attribute(disk, "target", "dev"),
         image=_read_image(disk, find_attribute(disk, "driver", "type")),
@@ -169,7 +180,8 @@ def read_disk(disk: Element, *, names_owner: bool = False) -> Disk:
 
 
 def _read_image(parent: Element, image_format: str) -> Image:
-    kind, source = parent.get("type", "file"), parent.find("source")
+    kind = parent.get("type", "file")
+    source = parent.find("source")
     image = Image(kind=kind, image_format=image_format or ("" if kind == "volume" else "raw"))
     if source is None:
         return image
@@ -177,7 +189,9 @@ def _read_image(parent: Element, image_format: str) -> Image:
     auth, encryption = ([*source.findall(tag), *parent.findall(tag), None][0] for tag in ("auth", "encryption"))
     part = source.find("slices/slice")
     unknown = [f"<{child.tag}>" for child in source if child.tag not in KNOWN_IN_SOURCE]
-    unknown += [name for name in ("fdgroup", "query") if source.get(name)] + ["tls"] * (source.get("tls") == "yes")
+    unknown += [name for name in ("fdgroup", "query") if source.get(name)] + (
+        ["tls"] if source.get("tls") == "yes" else []
+    )
     if encryption is not None:
         unknown += [f"encryption by {engine}" for engine in {encryption.get("engine", "qemu")} - {"qemu"}]
         image = image.replace(encryption=encryption.get("format", "default"), key=read_secret(encryption))

@@ -36,11 +36,13 @@ def list_drives(xml: str) -> tuple[Drive, ...]:
     """Return the CD drives of a definition, in its order; none of an empty text."""
     return tuple(
         Drive(
-            target=read_disk(disk).target, bus=disk_bus(disk), source=read_disk(disk).image.label,
+            target=read_disk(disk).target,
+            bus=disk_bus(disk),
+            source=read_disk(disk).image.label,
             is_open=find_attribute(disk, "target", "tray") == "open",
         )
         for disk in (parse_tree(xml).findall("devices/disk[@device='cdrom']") if xml else ())
-    )  # fmt: skip
+    )
 
 
 def add_drive(xml: str, *, bus: str = "", taken: Collection[str] = ()) -> tuple[str, str]:
@@ -62,7 +64,8 @@ def with_medium(xml: str, target: str, path: str, *, is_optional: bool = False) 
 
     With ``is_optional`` a node that lacks the file starts the guest with an empty drive.
     """
-    text, (kind, attribute) = DomainText(xml), ("block", "dev") if path.startswith("/dev/") else ("file", "file")
+    text = DomainText(xml)
+    (kind, attribute) = ("block", "dev") if path.startswith("/dev/") else ("file", "file")
     for place, disk in zip(text.find("devices/disk"), parse_tree(xml).findall("devices/disk")):
         if read_disk(disk).target != target:
             continue
@@ -75,6 +78,6 @@ def with_medium(xml: str, target: str, path: str, *, is_optional: bool = False) 
             elif part.path[-1] == "target":
                 text.remove_attribute(part, "tray")
         if path:
-            policy = " startupPolicy='optional'" * is_optional
+            policy = " startupPolicy='optional'" if is_optional else ""
             text.insert_into(place, f"<source {attribute}='{html.escape(path)}'{policy}/>")
     return text.text

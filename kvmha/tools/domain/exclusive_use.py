@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import posixpath
+from typing import TYPE_CHECKING
 
 from kvmha.policy.guest_claims import ADDRESS, ON_NODE, READS, SHARES, STANDS_ON, WRITES, Claim
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.needs import find_host_devices
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from xml.etree.ElementTree import Element
@@ -41,8 +41,11 @@ def disk_claims(disks: Iterable[Disk]) -> Iterator[Claim]:
                 start, size = image.slice or (0, 0)
                 yield Claim(
                     use=use if image is disk.image and not disk.is_transient else STANDS_ON,
-                    label=disk.image.label, keys=tuple(_keys(image)), start=start, end=start + size,
-                )  # fmt: skip
+                    label=disk.image.label,
+                    keys=tuple(_keys(image)),
+                    start=start,
+                    end=start + size,
+                )
 
 
 def _keys(image: Image) -> Iterator[str]:

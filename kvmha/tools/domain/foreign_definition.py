@@ -8,13 +8,13 @@ Disks have no sources.
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree, slot_numbers
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, name_network
 from kvmha.tools.domain.screens import without_listeners
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
     from xml.etree.ElementTree import Element
@@ -95,18 +95,35 @@ VALUES = {
 """What a text, or an attribute behind @, must be where that is not a WORD. Otherwise its element is left out."""
 
 REQUIRED = {
-    "devices/tpm": "backend[@type]", "devices/rng": "backend", "devices/channel": "target[@type][@name]",
-    "devices/interface": ".[@type]/source", "devices/disk": "target[@dev]", "devices/graphics": ".[@type]",
-}  # fmt: skip
+    "devices/tpm": "backend[@type]",
+    "devices/rng": "backend",
+    "devices/channel": "target[@type][@name]",
+    "devices/interface": ".[@type]/source",
+    "devices/disk": "target[@dev]",
+    "devices/graphics": ".[@type]",
+}
 """What is left out as a whole if this part of it is."""
 
 NO_LOSS = (
-    "metadata", "resource", "seclabel[@type='dynamic']", "devices/emulator", "devices/*/alias", "devices/disk/source",
-    "devices/disk/backingStore", "devices/disk/auth", "devices/disk/encryption", "devices/disk/mirror",
-    "devices/disk/shareable", "devices/interface/target", "devices/interface/virtualport/parameters",
-    "devices/graphics/listen", "devices/*[@type='pty']/source", "devices/channel[@type='unix']/source",
-    "devices/tpm/backend[@type='emulator']/source", "os/nvram/source",
-)  # fmt: skip
+    "metadata",
+    "resource",
+    "seclabel[@type='dynamic']",
+    "devices/emulator",
+    "devices/*/alias",
+    "devices/disk/source",
+    "devices/disk/backingStore",
+    "devices/disk/auth",
+    "devices/disk/encryption",
+    "devices/disk/mirror",
+    "devices/disk/shareable",
+    "devices/interface/target",
+    "devices/interface/virtualport/parameters",
+    "devices/graphics/listen",
+    "devices/*[@type='pty']/source",
+    "devices/channel[@type='unix']/source",
+    "devices/tpm/backend[@type='emulator']/source",
+    "os/nvram/source",
+)
 """What is not named when it is left out: libvirt or the new home gives the guest another one."""
 
 FLAGS = re.ASCII | re.DOTALL
@@ -118,7 +135,8 @@ def keep_allowed(xml: str, *, mapped: Collection[str] = ()) -> tuple[str, list[s
     A card on a link of the host (macvtap) stays only if that link is ``mapped``, as it is going to be put on a bridge.
     """
     domain = parse_tree(xml)
-    lost, slots = _replace_host_ends(domain, mapped), slot_numbers.take_out(domain)
+    lost = _replace_host_ends(domain, mapped)
+    slots = slot_numbers.take_out(domain)
     quiet = {element for path in NO_LOSS for element in domain.findall(path)}
     new = ElementTree.Element("domain", type="qemu" if domain.get("type") == "qemu" else "kvm")
     _copy_children(domain, new, (), quiet, lost)

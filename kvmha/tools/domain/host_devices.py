@@ -62,7 +62,8 @@ def list_usb_devices(domain: Element) -> list[UsbDevice]:
     """Return the USB devices that a guest needs, by what libvirt looks for (virHostdevFindUSBDevice)."""
     wanted = []
     for device in (each for each in list_host_devices(domain, is_needed=True) if each.get("type") == "usb"):
-        product, address = name_source(device), device.find("source/address")
+        product = name_source(device)
+        address = device.find("source/address")
         # An address that libvirt has filled in itself is only where the device was last.
         if address is None or (product and find_attribute(device, "source", "autoAddress") == "yes"):
             wanted.append(UsbDevice(product=product))

@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disk_elements import format_element
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
 FEATURES = (
-    "relaxed", "vapic", "spinlocks", "vpindex", "runtime", "synic", "stimer", "reset", "frequencies", "tlbflush", "ipi",
-)  # fmt: skip
+    "relaxed",
+    "vapic",
+    "spinlocks",
+    "vpindex",
+    "runtime",
+    "synic",
+    "stimer",
+    "reset",
+    "frequencies",
+    "tlbflush",
+    "ipi",
+)
 """What Proxmox or virt-install 5 gives Windows on any processor, and what migrates."""
 
 OLDEST = ("relaxed", "vapic", "spinlocks")
@@ -24,9 +34,12 @@ CLOCK = "relaxed"
 """libvirt does not tell whether a node has Hyper-V's clock. A KVM that has this feature has the clock too."""
 
 NEEDS = {
-    "synic": ("vpindex",), "stimer": ("vpindex", "synic", CLOCK), "tlbflush": ("vpindex",), "ipi": ("vpindex",),
+    "synic": ("vpindex",),
+    "stimer": ("vpindex", "synic", CLOCK),
+    "tlbflush": ("vpindex",),
+    "ipi": ("vpindex",),
     "evmcs": ("vapic",),
-}  # fmt: skip
+}
 
 
 def choose_features(wanted: Collection[str], offered: Collection[str]) -> list[str]:
@@ -36,7 +49,8 @@ def choose_features(wanted: Collection[str], offered: Collection[str]) -> list[s
 
 def with_features(xml: str, offered: Collection[str]) -> str:
     """Return a new guest's definition with those of FEATURES, and of its own, that are offered; and with the clock."""
-    text, own = DomainText(xml), [each.tag for each in parse_tree(xml).findall("features/hyperv/*")]
+    text = DomainText(xml)
+    own = [each.tag for each in parse_tree(xml).findall("features/hyperv/*")]
     hyperv = ElementTree.Element("hyperv")
     for name in choose_features(dict.fromkeys((*FEATURES, *own)), offered):
         ElementTree.SubElement(hyperv, name, {"state": "on", **({"retries": "8191"} if name == "spinlocks" else {})})

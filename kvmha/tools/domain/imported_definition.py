@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.policy.foreign_machine import printable
@@ -9,7 +10,6 @@ from kvmha.policy.vlan_bridges import name_bridge
 from kvmha.tools.domain import slot_numbers
 from kvmha.tools.domain.proof_definition import AGENT
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
@@ -81,7 +81,8 @@ def _add_processor(domain: Element, machine: Machine) -> None:
 
 class _Devices:
     def __init__(self, devices: Element, machine: Machine) -> None:
-        self._devices, self._machine = devices, machine
+        self._devices = devices
+        self._machine = machine
         self._indexes = {bus.name: index for index, bus in enumerate(machine.buses)}
 
     def add_all(self) -> None:
@@ -139,7 +140,8 @@ class _Devices:
             _add(interface, "boot", order=card.boot)
 
     def _add_others(self) -> None:
-        machine, places = self._machine, self._machine.devices
+        machine = self._machine
+        places = self._machine.devices
         if "agent" in places:
             self._add_device("controller", places["agent"], type="virtio-serial", index=0)
             _add(_add(self._devices, "channel", type="unix"), "target", type="virtio", name=AGENT)

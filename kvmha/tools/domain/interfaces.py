@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import html
+from typing import TYPE_CHECKING
 
 from kvmha.policy import vlan_bridges
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
@@ -63,9 +63,13 @@ def _read_interface(interface: Element) -> Interface:
     tags = tuple(parse_number(tag.get("id", "")) for tag in interface.findall("vlan/tag"))
     is_trunk = len(tags) > 1 or find_attribute(interface, "vlan", "trunk") == "yes"
     return Interface(
-        mac=_read_mac(interface), kind=kind, bridge=name, vlan=tags[0] if tags and not is_trunk else vlan,
-        model=find_attribute(interface, "model", "type", DEFAULT_MODEL), trunk=tags if is_trunk else (),
-    )  # fmt: skip
+        mac=_read_mac(interface),
+        kind=kind,
+        bridge=name,
+        vlan=tags[0] if tags and not is_trunk else vlan,
+        model=find_attribute(interface, "model", "type", DEFAULT_MODEL),
+        trunk=tags if is_trunk else (),
+    )
 
 
 def _read_mac(interface: Element) -> str:
@@ -80,12 +84,15 @@ def find_element(xml: str, mac: str) -> Element | None:
 def _format_source(port: Port) -> str:
     if not port.is_open_vswitch:
         return f"<source bridge='{html.escape(vlan_bridges.name_bridge(port.bridge, port.vlan))}'/>"
-    return f"<source bridge='{html.escape(port.bridge)}'/>" + f"<vlan><tag id='{port.vlan}'/></vlan>" * bool(port.vlan)
+    return f"<source bridge='{html.escape(port.bridge)}'/>" + (
+        f"<vlan><tag id='{port.vlan}'/></vlan>" if port.vlan else ""
+    )
 
 
 def add_interface(xml: str, port: Port, *, mac: str, model: str) -> str:
     """Return a definition with one more interface, behind its others."""
-    text, switch = DomainText(xml), OPEN_VSWITCH * port.is_open_vswitch
+    text = DomainText(xml)
+    switch = OPEN_VSWITCH * port.is_open_vswitch
     parts = f"<mac address='{mac}'/>{_format_source(port)}{switch}<model type='{html.escape(model)}'/>"
     text.add_device("interface", f"<interface type='bridge'>{parts}</interface>")
     return text.text
@@ -98,7 +105,7 @@ def connect(xml: str, mac: str, port: Port, *, keeps_trunk: bool = False) -> str
         if _read_mac(interface) != mac:
             continue
         has_switch = port.is_open_vswitch and interface.find("virtualport[@type='openvswitch']") is not None
-        gone = ["source", *["vlan"] * (not keeps_trunk), *["virtualport"] * (not has_switch)]
+        gone = ["source", *(["vlan"] if not keeps_trunk else []), *(["virtualport"] if not has_switch else [])]
         # A macvtap's name, and what a backend in user space has, mean nothing on a bridge.
         if interface.get("type") not in ("bridge", "network"):
             gone += ["target", "script", "backend", "ip", "route", "portForward"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import html
+from typing import TYPE_CHECKING
 
 from kvmha.policy import vlan_bridges
 from kvmha.tools.domain import find_attribute, parse_tree
@@ -11,12 +12,12 @@ from kvmha.tools.domain.interfaces import SOURCE_ATTRIBUTES
 from kvmha.tools.domain.new_machine import STORAGE_PARTS
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
     from xml.etree.ElementTree import Element
 
-ANY_NETWORK, NO_NETWORK = "*", "none"
+ANY_NETWORK = "*"
+NO_NETWORK = "none"
 
 
 def name_network(card: Element) -> str:
@@ -95,9 +96,10 @@ def without_firmware_paths(xml: str) -> str:
         kept = "".join(f" {key}='{html.escape(value)}'" for key, value in nvram.attributes.items() if key != "type")
         text.replace(nvram, f"<nvram{kept}/>")
     for backend in text.find("devices/tpm/backend"):
-        for part in text.children(backend) if backend.attributes.get("type") == "emulator" else ():
-            if part.path[-1] == "source":
-                text.remove(part)
+        if backend.attributes.get("type") == "emulator":
+            for part in text.children(backend):
+                if part.path[-1] == "source":
+                    text.remove(part)
     return text.text
 
 

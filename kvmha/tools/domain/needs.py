@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy import normalize
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.tools.domain import parse_number, parse_tree
@@ -9,7 +11,6 @@ from kvmha.tools.domain.disks import read_disks
 from kvmha.tools.domain.host_devices import list_host_devices, name_source
 from kvmha.tools.domain.memory import parse_vcpus
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
     from xml.etree.ElementTree import Element

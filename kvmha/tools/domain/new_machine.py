@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import platform
 import uuid as uuids
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import find_attribute, parse_tree
@@ -15,7 +16,6 @@ from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.domain.screens import without_listeners
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -87,7 +87,8 @@ def as_clone(xml: str, name: str) -> str:
 
     ``with_identity`` and ``with_storage`` make the rest its own.
     """
-    text, domain = DomainText(xml), parse_tree(xml)
+    text = DomainText(xml)
+    domain = parse_tree(xml)
     text.set_value("name", name)
     for path in CHOSEN_BY_LIBVIRT:
         for element in text.find(path):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import boot_order, differences, drives, find_attribute, interfaces, parse_tree
@@ -9,7 +10,6 @@ from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.domain.sizes import forget_plugging
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from xml.etree.ElementTree import Element
@@ -22,12 +22,25 @@ INTERFACE = "interface "
 BOOT_ONCE = "boots from {} at its next start, that one time"
 
 NOT_COMPARED = (
-    "seclabel", "genid", "os/boot", "devices/*/boot", "devices/memballoon/stats", "devices/vsock/cid[@auto='yes']",
-    "devices/*[@type='pty']/source", "devices/channel[@type='unix']/source", "devices/interface/target",
-    "devices/interface/source", "devices/interface/vlan", "devices/interface/virtualport",
-    "devices/disk[@device='cdrom']/source", "devices/disk[@device='cdrom']/driver", "devices/disk[transient]",
-    "devices/disk/source", "devices/disk/auth", "devices/disk/encryption",
-)  # fmt: skip
+    "seclabel",
+    "genid",
+    "os/boot",
+    "devices/*/boot",
+    "devices/memballoon/stats",
+    "devices/vsock/cid[@auto='yes']",
+    "devices/*[@type='pty']/source",
+    "devices/channel[@type='unix']/source",
+    "devices/interface/target",
+    "devices/interface/source",
+    "devices/interface/vlan",
+    "devices/interface/virtualport",
+    "devices/disk[@device='cdrom']/source",
+    "devices/disk[@device='cdrom']/driver",
+    "devices/disk[transient]",
+    "devices/disk/source",
+    "devices/disk/auth",
+    "devices/disk/encryption",
+)
 """What libvirt fills in or rewrites for a guest that runs, and what has its own line."""
 
 OF_A_NETWORK = ("bandwidth", "mtu", "port", "driver")
@@ -39,7 +52,8 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
 
     Of a definition that never ``is_edited``, only size, storage, interfaces, firmware and boot order are compared.
     """
-    now, wanted = _read_main_parts(running), _read_main_parts(xml)
+    now = _read_main_parts(running)
+    wanted = _read_main_parts(xml)
     changed = {part: (now.get(part), wanted.get(part)) for part in (*wanted, *now) if now.get(part) != wanted.get(part)}
     lines = [_format_part(part, *values) for part, values in changed.items()]
     if drive := boot_order.read_boot_once(xml):
@@ -47,7 +61,9 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
     if not is_edited:
         return lines
     named = {*changed, *(part.replace("drive", "disk") for part in changed)}
-    named.update(["memory with its balloon", "maxMemory"] * ("memory" in changed), ["os"] * ("firmware" in changed))
+    named.update(
+        ["memory with its balloon", "maxMemory"] if "memory" in changed else [], ["os"] if "firmware" in changed else []
+    )
     trees = parse_tree(running), parse_tree(xml)
     for tree in trees:
         forget_plugging(tree)
@@ -62,14 +78,18 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
 def _read_main_parts(xml: str) -> dict[str, str]:
     disks = sorted(parse_lasting_disks(xml).items())
     return {
-        "memory": str(parse_memory(xml).mib), "vcpu": str(parse_vcpus(xml) or 1),
+        "memory": str(parse_memory(xml).mib),
+        "vcpu": str(parse_vcpus(xml) or 1),
         **{f"disk {target}": disk.image.label for target, disk in disks},
         **{f"drive {drive.target}": drive.source or "no medium" for drive in drives.list_drives(xml)},
-        **{INTERFACE + each.mac: each.bridge if each.kind == "network" else each.place
-           for each in interfaces.list_interfaces(xml)},
-        "firmware": boot_order.read_firmware(xml).kind, "boot order": ", ".join(boot_order.read_order(xml)) or "none",
+        **{
+            INTERFACE + each.mac: each.bridge if each.kind == "network" else each.place
+            for each in interfaces.list_interfaces(xml)
+        },
+        "firmware": boot_order.read_firmware(xml).kind,
+        "boot order": ", ".join(boot_order.read_order(xml)) or "none",
         "devices of the host": str(len(parse_tree(xml).findall("devices/hostdev"))),
-    }  # fmt: skip
+    }
 
 
 def _format_part(part: str, old: str | None, new: str | None) -> str:
@@ -80,7 +100,8 @@ def _format_part(part: str, old: str | None, new: str | None) -> str:
 
 def _align_processors(running: Element, wanted: Element, *, is_resized: bool) -> None:
     """Take out of both what libvirt has made of the processor's mode, and what follows from another size."""
-    now, then = running.find("cpu"), wanted.find("cpu")
+    now = running.find("cpu")
+    then = wanted.find("cpu")
     if now is None or then is None:
         return
     # libvirt writes a vendor where it has taken the host's model.

@@ -72,8 +72,9 @@ def set_cpu(xml: str, cpu: Cpu) -> str:
 def set_machine(xml: str, machine: str) -> str:
     """Return a definition with this machine type."""
     text = DomainText(xml)
-    for element in text.find("os/type") if machine else ():
-        text.set_attribute(element, "machine", machine)
+    if machine:
+        for element in text.find("os/type"):
+            text.set_attribute(element, "machine", machine)
     return text.text
 
 

@@ -5,13 +5,13 @@ Invariant: it has nothing that the guest has: no disk, device, network or file o
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree, slot_numbers
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.domain.memory import parse_memory
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from xml.etree.ElementTree import Element
@@ -29,9 +29,15 @@ AGENT = "org.qemu.guest_agent.0"
 
 
 def make_definition(
-    xml: str, *, name: str, uuid: str, disks: Mapping[str, str], nvram: str, tap: str = TAP,
+    xml: str,
+    *,
+    name: str,
+    uuid: str,
+    disks: Mapping[str, str],
+    nvram: str,
+    tap: str = TAP,
     is_interactive: bool = False,
-) -> str:  # fmt: skip
+) -> str:
     """Return the definition with another name and UUID, half of the virtual CPUs, and disks at sockets of NBD.
 
     ``disks`` has the sockets by target, ``nvram`` is a file for the variables of UEFI, and the names of its links begin
@@ -112,7 +118,8 @@ def _remove(parent: Element, path: str, *names: str) -> None:
 
 def _replace_nvram(settings: Element, path: str) -> None:
     """Have the firmware keep its variables in another file; the guest's own may be in use."""
-    old, loader = settings.find("nvram"), settings.find("loader")
+    old = settings.find("nvram")
+    loader = settings.find("loader")
     if old is None and settings.get("firmware") != "efi" and (loader is None or loader.get("type") != "pflash"):
         return
     kept = {} if old is None else {name: old.get(name, "") for name in ("template", "format") if old.get(name)}
@@ -137,9 +144,10 @@ def _copy_device(device: Element, disks: Mapping[str, str]) -> Element | None:
     if device.tag == "controller":
         # It may name a thread for its disks.
         _remove(device, ".", "driver")
-    for model in device.findall("model[@type='qxl']") if device.tag == "video" else ():
-        # It does not work without SPICE.
-        model.attrib = {"type": "vga"}
+    if device.tag == "video":
+        for model in device.findall("model[@type='qxl']"):
+            # It does not work without SPICE.
+            model.attrib = {"type": "vga"}
     return None if device.get("type") in ("passthrough", "evdev") else device
 
 

@@ -6,12 +6,13 @@ neither lets a guest take more than it is counted with, whatever its system does
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus, size_kib
 from kvmha.tools.domain.text import DomainText
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from xml.etree.ElementTree import Element
@@ -19,12 +20,14 @@ if TYPE_CHECKING:
 GIB = 1024
 """In MiB."""
 
-LEAST_SLOTS, SLOTS = 4, 16
+LEAST_SLOTS = 4
+SLOTS = 16
 
 MOST_ADDED_MIB = 256 * GIB
 
-FEWEST_BITS, MODEL_BITS = 36, 40
-"""The bits of an address on old processors, such as a Xeon E3 up to v2; and those that QEMU gives a named model."""
+# The bits of an address on old processors, such as a Xeon E3 up to v2; and those that QEMU gives a named model.
+FEWEST_BITS = 36
+MODEL_BITS = 40
 
 SMALL_MIB = 8 * GIB
 """The room of a guest up to this size stays within FEWEST_BITS: a later node, or a second site, may be an old one."""
@@ -35,7 +38,8 @@ OTHER_ADDRESSES_MIB = 36 * GIB
 AMD_HOLE_MIB = 1012 * GIB
 """A guest that reaches it on a processor of AMD needs more than MODEL_BITS."""
 
-LEAST_VCPU_ROOM, MOST_VCPU_ROOM = 16, 128
+LEAST_VCPU_ROOM = 16
+MOST_VCPU_ROOM = 128
 
 
 class SizeError(ValueError):
@@ -55,14 +59,17 @@ class Room(Record):
 
 def parse_room(xml: str) -> Room:
     """Return the room in a definition. Raises DomainXmlError."""
-    domain, mib = parse_tree(xml), -(-parse_memory(xml).most_kib // 1024)
+    domain = parse_tree(xml)
+    mib = -(-parse_memory(xml).most_kib // 1024)
     taken = {parse_number(each.get("slot", "")) for each in domain.findall("devices/memory/address[@type='dimm']")}
     slots = range(parse_number(find_attribute(domain, "maxMemory", "slots")) if _has_one_cell(domain) else 0)
     return Room(
-        memory_mib=mib, most_memory_mib=size_kib(domain.find("maxMemory")) // 1024 if slots else mib,
+        memory_mib=mib,
+        most_memory_mib=size_kib(domain.find("maxMemory")) // 1024 if slots else mib,
         free_slot=next((slot for slot in slots if slot not in taken), None),
-        vcpus=parse_vcpus(xml) or 1, most_vcpus=_count_all_vcpus(domain),
-    )  # fmt: skip
+        vcpus=parse_vcpus(xml) or 1,
+        most_vcpus=_count_all_vcpus(domain),
+    )
 
 
 def _count_addresses_mib(bits: int) -> int:
@@ -102,7 +109,8 @@ def _choose_most_vcpus(count: int) -> int:
 
 def with_room(xml: str) -> str:
     """Return a definition that has neither a topology nor NUMA cells with room for more memory and processors."""
-    text, room = DomainText(xml), parse_room(xml)
+    text = DomainText(xml)
+    room = parse_room(xml)
     most = _choose_most_vcpus(room.vcpus)
     _set_memory_room(text, room.memory_mib, FEWEST_BITS if room.memory_mib <= SMALL_MIB else MODEL_BITS)
     text.set_value("vcpu", str(most), current=str(room.vcpus))
@@ -137,7 +145,8 @@ def _are_plugged_in_order(domain: Element) -> bool:
 
 def set_memory(xml: str, mib: int) -> str:
     """Return the definition with this memory, all of it there from the start. Raises SizeError."""
-    text, domain = DomainText(xml), parse_tree(xml)
+    text = DomainText(xml)
+    domain = parse_tree(xml)
     if (text.find("cpu/numa/cell") or text.find("maxMemory")) and not _has_one_cell(domain):
         raise SizeError("its memory is divided among <numa> cells or memory devices")
     for module in text.find("devices/memory"):
@@ -158,8 +167,10 @@ def set_memory(xml: str, mib: int) -> str:
 
 def set_vcpus(xml: str, count: int) -> str:
     """Return the definition with this number of virtual CPUs, and the room that it had. Raises SizeError."""
-    text, domain = DomainText(xml), parse_tree(xml)
-    most, topology = _count_all_vcpus(domain), domain.find("cpu/topology")
+    text = DomainText(xml)
+    domain = parse_tree(xml)
+    most = _count_all_vcpus(domain)
+    topology = domain.find("cpu/topology")
     has_only_cores = topology is None or parse_number(topology.get("cores", "")) == most
     is_stretchable = has_only_cores and _has_one_cell(domain)
     fits = count <= most and (is_stretchable or bool(find_attribute(domain, "vcpu", "current")))

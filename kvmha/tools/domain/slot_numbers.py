@@ -7,9 +7,9 @@ guest sees it only where PCI Express does the hotplug, which has been ACPI's sin
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from xml.etree.ElementTree import Element
@@ -60,7 +60,8 @@ def _take_numbers(domain: Element) -> dict[str, int]:
     for override in domain.findall(f"{QEMU}override"):
         for device in list(override):
             settings = [(each.get("name"), each.get("value", "")) for each in device.iter(f"{QEMU}property")]
-            (name, number), port = settings[0] if len(settings) == 1 else ("", ""), ports.get(device.get("alias"))
+            (name, number) = settings[0] if len(settings) == 1 else ("", "")
+            port = ports.get(device.get("alias"))
             if port is not None and name == "slot" and re.fullmatch("[0-9]{1,4}", number):
                 numbers[port.get("index", "")] = int(number)
                 override.remove(device)

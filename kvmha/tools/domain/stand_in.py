@@ -6,16 +6,17 @@ that was left behind touches nothing of the guest.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.addresses import find_controller, find_place, list_controllers
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
-NAME, UUID = "kvmha-addresses", "6b766d68-6100-4000-8000-616464726573"
+NAME = "kvmha-addresses"
+UUID = "6b766d68-6100-4000-8000-616464726573"
 
 NO_FILE = "/nonexistent/kvmha"
 
@@ -45,15 +46,17 @@ def make_stand_in(xml: str, running: str = "") -> str:
     for number, disk in enumerate(domain.findall("devices/disk")):
         disk.set("type", "block")
         ElementTree.SubElement(disk, "source", dev=f"{NO_FILE}-{number}")
-    for devices in domain.findall("devices") if running else ():
-        devices.extend(_occupy_slots(domain, parse_tree(running)))
+    if running:
+        for devices in domain.findall("devices"):
+            devices.extend(_occupy_slots(domain, parse_tree(running)))
     return ElementTree.tostring(domain, encoding="unicode")
 
 
 def _occupy_slots(domain: Element, running: Element) -> list[Element]:
     """Return a device for each slot that only the running guest uses, so that a new one can be plugged in at once."""
     buses = {key for key in list_controllers(domain) if key[0] == "pci"}
-    taken, fillers = set(map(find_place, domain.findall("devices/*"))), []
+    taken = set(map(find_place, domain.findall("devices/*")))
+    fillers = []
     for device in running.findall("devices/*"):
         is_built_in = (device.get("type") if device.tag == "controller" else device.tag) in BUILT_IN
         if not is_built_in and find_controller(device) in buses and find_place(device) not in taken:

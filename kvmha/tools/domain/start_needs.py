@@ -19,17 +19,43 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
 NO_HOST_PATHS = (
-    "metadata", "title", "description", "resource", "seclabel", "cmdline", "root", "init", "initarg", "initdir",
-    "initenv", "oemStrings", "bios", "system", "baseBoard", "chassis", "target", "alias",
-)  # fmt: skip
+    "metadata",
+    "title",
+    "description",
+    "resource",
+    "seclabel",
+    "cmdline",
+    "root",
+    "init",
+    "initarg",
+    "initdir",
+    "initenv",
+    "oemStrings",
+    "bios",
+    "system",
+    "baseBoard",
+    "chassis",
+    "target",
+    "alias",
+)
 """Elements whose texts are for people or for the guest."""
 
 MADE_BY_START = (
-    "os/nvram", "devices/*/log", "devices/graphics/listen", "devices/audio", "devices/interface/backend",
-    "devices/tpm/backend[@type='emulator']", "devices/memory/source", "devices/*/source[@mode='bind']",
-    "devices/*/source[@mode='server']", "devices/*/backend/source[@mode='bind']", "devices/*[@type='file']/source",
-    "devices/*[@type='pty']", "devices/*[@type='pipe']", "devices/*/source[reconnect]",
-)  # fmt: skip
+    "os/nvram",
+    "devices/*/log",
+    "devices/graphics/listen",
+    "devices/audio",
+    "devices/interface/backend",
+    "devices/tpm/backend[@type='emulator']",
+    "devices/memory/source",
+    "devices/*/source[@mode='bind']",
+    "devices/*/source[@mode='server']",
+    "devices/*/backend/source[@mode='bind']",
+    "devices/*[@type='file']/source",
+    "devices/*[@type='pty']",
+    "devices/*[@type='pipe']",
+    "devices/*/source[reconnect]",
+)
 """Elements whose files libvirt or QEMU makes, or does without."""
 
 FILE_OPTIONS = ("-bios", "-kernel", "-initrd", "-dtb", "-pflash", "-cdrom", "-hda", "-hdb", "-option-rom")

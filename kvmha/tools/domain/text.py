@@ -60,7 +60,8 @@ class DomainText:
     @property
     def text(self) -> str:
         """The definition with all changes."""
-        parts, end = [], 0
+        parts = []
+        end = 0
         for start, stop, new in sorted(self._edits, key=lambda edit: edit[:2]):
             parts += [self._bytes[end:start], new.encode()]
             end = stop
@@ -182,7 +183,8 @@ def _find_elements(text: bytes) -> list[_Element]:
         _name, attributes, begin = opened.pop()
         tag = START_TAG.match(text, begin)
         assert tag is not None, "expat has seen a start tag here"
-        inner, inner_end = tag.end(), parser.CurrentByteIndex
+        inner = tag.end()
+        inner_end = parser.CurrentByteIndex
         stop = inner if tag[0].endswith(b"/>") else text.index(b">", inner_end) + 1
         elements.append(
             _Element(path=path, attributes=attributes, start=begin, inner=inner, inner_end=inner_end, end=stop)
@@ -268,7 +270,9 @@ def complete(
     They come from the guest's ``earlier`` definition, or else from the functions. An empty machine type leaves the
     definition's own.
     """
-    text, known, notes = DomainText(xml), read_identity(xml), []
+    text = DomainText(xml)
+    known = read_identity(xml)
+    notes = []
     if not parse_identity(xml.encode()).uuid:
         new_uuid = known.uuid or earlier.uuid or uuid()
         text.set_value("uuid", new_uuid)
@@ -286,9 +290,10 @@ def complete(
             notes.append(f"MAC address {address}")
     is_same_family = earlier.machine and (not known.machine or ("q35" in earlier.machine) == (known.machine == "q35"))
     exact = (earlier.machine if is_same_family else machine()) if MACHINE_ALIAS.fullmatch(known.machine) else ""
-    for element in text.find("os/type") if exact and exact != known.machine else ():
-        text.set_attribute(element, "machine", exact)
-        notes.append(f"machine type {exact}")
+    if exact and exact != known.machine:
+        for element in text.find("os/type"):
+            text.set_attribute(element, "machine", exact)
+            notes.append(f"machine type {exact}")
     for backend in _forgetful_tpms(text):
         text.set_attribute(backend, "persistent_state", "yes")
         notes.append("persistent_state of its TPM")

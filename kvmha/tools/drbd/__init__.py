@@ -51,7 +51,8 @@ def parse_events(text: str) -> tuple[Replica, ...]:
             continue
         kind = words[1]
         fields = {key: value for key, _, value in (word.partition(":") for word in words[2:])}
-        name, peer = fields.get("name", ""), fields.get("conn-name", "peer")
+        name = fields.get("name", "")
+        peer = fields.get("conn-name", "peer")
         if kind == "resource":
             resources[name] = fields
         elif kind == "connection":
@@ -125,7 +126,8 @@ def _with_progress(peer_volumes: Sequence[PeerVolume], volumes: Sequence[Volume]
     sizes = {volume.number: volume.size_kib for volume in volumes}
     completed = []
     for volume in sorted(peer_volumes, key=lambda one: one.number):
-        size, missing = sizes.get(volume.number), volume.out_of_sync_kib
+        size = sizes.get(volume.number)
+        missing = volume.out_of_sync_kib
         if volume.percent_done is None and size and missing is not None and "Sync" in volume.replication:
             volume = volume.replace(percent_done=100 * (1 - missing / size))
         completed.append(volume)

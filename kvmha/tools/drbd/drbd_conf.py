@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.network_links import normalize_address
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -85,8 +86,10 @@ def parse(text: str) -> tuple[DrbdResource, ...]:
     statements, end = _parse_statements(tokens, 0)
     if end < len(tokens):
         raise DrbdConfError(f"line {tokens[end][1]}: closing brace without a section")
-    common = Statement(words=("common",), inside=tuple(
-        inner for statement in statements if statement.words[0] == "common" for inner in statement.inside))  # fmt: skip
+    common = Statement(
+        words=("common",),
+        inside=tuple(inner for statement in statements if statement.words[0] == "common" for inner in statement.inside),
+    )
     return tuple(_resource(part, common) for part in statements if part.words[0] == "resource" and len(part.words) > 1)
 
 
@@ -200,7 +203,8 @@ def _parse_statements(words: list[tuple[str, int]], begin: int) -> tuple[list[St
 def _tokens(text: str) -> Iterator[tuple[str, int]]:
     """Yield words, quoted ones without their quotes, and signs, each with its line."""
     for number, line in enumerate(text.splitlines(), 1):
-        word, quoted = "", False
+        word = ""
+        quoted = False
         for at, sign in enumerate(line):
             if quoted:
                 if sign == '"' and (at == 0 or line[at - 1] != "\\"):

@@ -8,8 +8,8 @@ from __future__ import annotations
 import functools
 import os
 import re
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -18,10 +18,13 @@ if TYPE_CHECKING:
 PLACES_ARGV = ("drbdadm", "--dry-run", "dump-md")
 """With a resource, prints the call of drbdmeta for each volume. It ends at the first that has no disk on this node."""
 
-MAGIC, MAGIC_AT, MAX_PEERS_AT = bytes.fromhex("8374026d"), 60, 88
+MAGIC = bytes.fromhex("8374026d")
+MAGIC_AT = 60
+MAX_PEERS_AT = 88
 
-BLOCK, SLOT = 4096, 128 << 20
-"""Bytes of the superblock, and of each part of a device that holds the metadata of several volumes."""
+# Bytes of the superblock, and of each part of a device that holds the metadata of several volumes.
+BLOCK = 4096
+SLOT = 128 << 20
 
 
 def query_max_peers(host: Host, resources: Iterable[str], *, timeout: float) -> dict[str, int]:

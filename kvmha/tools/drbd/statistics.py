@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 from kvmha.tools.drbd import LOADED, TIMEOUT, events_argv
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -59,7 +60,9 @@ def parse(text: str) -> tuple[tuple[VolumeStatistics, ...], tuple[PeerStatistics
     }
     volumes = tuple(
         VolumeStatistics(
-            resource=fields["name"], volume=fields.get("volume", ""), role=roles.get(fields["name"], ""),
+            resource=fields["name"],
+            volume=fields.get("volume", ""),
+            role=roles.get(fields["name"], ""),
             disk=fields.get("disk", ""),
             # 8.4 has no quorum, and nothing waits for one there.
             has_quorum=fields.get("quorum", "yes") == "yes",
@@ -67,10 +70,12 @@ def parse(text: str) -> tuple[tuple[VolumeStatistics, ...], tuple[PeerStatistics
         )
         for kind, fields in objects
         if kind == "device"
-    )  # fmt: skip
+    )
     peers = tuple(
         PeerStatistics(
-            resource=fields["name"], peer_id=fields.get("peer-node-id", ""), volume=fields.get("volume", ""),
+            resource=fields["name"],
+            peer_id=fields.get("peer-node-id", ""),
+            volume=fields.get("volume", ""),
             role=peer_roles.get((fields["name"], fields.get("peer-node-id", "")), "Unknown"),
             disk=fields.get("peer-disk", ""),
             in_sync_percent=_in_sync_percent(
@@ -80,7 +85,7 @@ def parse(text: str) -> tuple[tuple[VolumeStatistics, ...], tuple[PeerStatistics
         )
         for kind, fields in objects
         if kind == "peer-device"
-    )  # fmt: skip
+    )
     return volumes, peers
 
 

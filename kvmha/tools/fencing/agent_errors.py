@@ -6,10 +6,10 @@ An agent logs its errors as ``DATE TIME ERROR: TEXT``, the cause first and "Plea
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.tools.fencing.fence_agent import mask_secrets
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -6,10 +6,11 @@ password shows in a list of processes.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -23,10 +24,12 @@ SECRET_MARK = "lrm://"
 PLUG_OPTIONS = ("plug", "port")
 """The two names of the option that says which outlet, or which machine, an agent is to switch."""
 
-STATUS, MONITOR = "status", "monitor"
+STATUS = "status"
+MONITOR = "monitor"
 
-IS_ON, IS_OFF = 0, 2
-"""Exit codes of the action status: the target has power, or has none (FenceAgentAPI.md); 1 is a failure."""
+# Exit codes of the action status: the target has power, or has none (FenceAgentAPI.md); 1 is a failure.
+IS_ON = 0
+IS_OFF = 2
 
 METADATA_LIMIT = 30.0
 

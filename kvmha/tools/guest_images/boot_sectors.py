@@ -7,19 +7,22 @@ from __future__ import annotations
 
 import struct
 import uuid
+from typing import TYPE_CHECKING
 
 from kvmha.policy.boot_choice import CAN, CANNOT, MAY, SHOULD, Chance, DiskContent, EfiLoader
 from kvmha.record import Record
 from kvmha.tools.guest_images import fat
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.guest_images.fat import Read
 
-SECTOR, CODE, SIGNATURE = 512, 440, b"\x55\xaa"
+SECTOR = 512
+CODE = 440
+SIGNATURE = b"\x55\xaa"
 
-PROTECTIVE, ESP = "ee", ("ef", "c12a7328-f81f-11d2-ba4b-00a0c93ec93b")
-"""Types of partitions: two digits in an MBR, a GUID in a GPT."""
+# Types of partitions: two digits in an MBR, a GUID in a GPT.
+PROTECTIVE = "ee"
+ESP = ("ef", "c12a7328-f81f-11d2-ba4b-00a0c93ec93b")
 
 FAT_TYPES = ("01", "04", "06", "0b", "0c", "0e", "ebd0a0a2-b9e5-4433-87c0-68b6b72699c7")
 """UEFI boots from any FAT."""
@@ -28,9 +31,11 @@ FOR_BIOS = ("21686148-6449-6e6f-744e-656564454649", "83bd6b9d-7f41-11dc-be0b-001
 """The partitions with the rest of GRUB, and of FreeBSD's loader."""
 
 SYSTEMS = {
-    "FreeBSD": ("a5", "83bd6b9d", "516e7cb4", "516e7cb6"), "OpenBSD": ("a6", "824cc7a0"),
-    "NetBSD": ("a9", "49f48d5a"), "Solaris": ("bf",),
-}  # fmt: skip
+    "FreeBSD": ("a5", "83bd6b9d", "516e7cb4", "516e7cb6"),
+    "OpenBSD": ("a6", "824cc7a0"),
+    "NetBSD": ("a9", "49f48d5a"),
+    "Solaris": ("bf",),
+}
 """By the beginning of a type. Linux uses their types for ZFS too, so these are not here."""
 
 WHOLE_LOADERS = (b"GRUB", b"LILO")
@@ -49,9 +54,17 @@ NO_SYSTEM = (b"not a bootable disk", b"Non-system disk\r\n")
 """What mkfs.fat and the BSDs' newfs_msdos have their sector print."""
 
 LOADERS = (
-    "shimx64.efi", "shim.efi", "grubx64.efi", "grub.efi", "bootmgfw.efi", "systemd-bootx64.efi", "refind_x64.efi",
-    "loader.efi", "elilo.efi", "bootx64.efi",
-)  # fmt: skip
+    "shimx64.efi",
+    "shim.efi",
+    "grubx64.efi",
+    "grub.efi",
+    "bootmgfw.efi",
+    "systemd-bootx64.efi",
+    "refind_x64.efi",
+    "loader.efi",
+    "elilo.efi",
+    "bootx64.efi",
+)
 """Those of systems, in their own folders; the one that starts another comes first."""
 
 MOST_LOOKED_AT = 16
@@ -77,10 +90,12 @@ def examine(read: Read) -> DiskContent:
     uefi, loader = _judge_for_uefi(read, partitions)
     kinds = {each.kind[:8] for each in partitions}
     return DiskContent(
-        bios=_judge_for_bios(read, first, partitions), uefi=uefi, loader=loader,
+        bios=_judge_for_bios(read, first, partitions),
+        uefi=uefi,
+        loader=loader,
         has_esp=any(each.kind in ESP for each in partitions),
         system=next((name for name, own in SYSTEMS.items() if kinds.intersection(own)), ""),
-    )  # fmt: skip
+    )
 
 
 def _parse_mbr(first: bytes) -> list[_Partition]:
@@ -88,11 +103,17 @@ def _parse_mbr(first: bytes) -> list[_Partition]:
     if first[510:] != SIGNATURE or any(flag not in (0, 0x80) for flag, *_ in entries):
         return []
     return [
-        _Partition(number=number, kind=f"{kind:02x}", start=start, size=size, is_active=bool(flag),
-                   signature=first[CODE : CODE + 4])
+        _Partition(
+            number=number,
+            kind=f"{kind:02x}",
+            start=start,
+            size=size,
+            is_active=bool(flag),
+            signature=first[CODE : CODE + 4],
+        )
         for number, (flag, kind, start, size) in enumerate(entries, 1)
         if kind and size
-    ]  # fmt: skip
+    ]
 
 
 def _read_gpt(read: Read) -> list[_Partition]:
@@ -100,14 +121,21 @@ def _read_gpt(read: Read) -> list[_Partition]:
     at, count, size = struct.unpack_from("<QII", header, 72)
     if not header.startswith(b"EFI PART") or not 128 <= size <= SECTOR:
         return []
-    table, partitions = read(at * SECTOR, min(count, 256) * size), []
+    table = read(at * SECTOR, min(count, 256) * size)
+    partitions = []
     for number, offset in enumerate(range(0, len(table), size), 1):
         kind, own, first, last, flags = struct.unpack_from("<16s16sQQQ", table, offset)
         if any(kind) and last >= first > 0:
-            partitions.append(_Partition(
-                number=number, kind=str(uuid.UUID(bytes_le=kind)), start=first, size=last - first + 1,
-                is_active=bool(flags & 4), signature=own,
-            ))  # fmt: skip
+            partitions.append(
+                _Partition(
+                    number=number,
+                    kind=str(uuid.UUID(bytes_le=kind)),
+                    start=first,
+                    size=last - first + 1,
+                    is_active=bool(flags & 4),
+                    signature=own,
+                )
+            )
     return partitions
 
 
@@ -151,22 +179,25 @@ def _search_partition(read: Read, partition: _Partition) -> tuple[Chance, EfiLoa
     except ValueError:
         is_unread = is_esp or partition.kind == PROTECTIVE
         return Chance(rank=MAY, reason="partitions for UEFI that kvmha cannot read") if is_unread else nothing, None
-    root, paths = files.list_folder(), []
+    root = files.list_folder()
+    paths = []
     folders = files.list_folder(root["efi"]) if "efi" in root and root["efi"].is_folder else {}
     for name in sorted(folders, key=lambda name: name != "boot")[:MOST_LOOKED_AT]:
-        path, inside = (
-            f"\\EFI\\{folders[name].name}",
-            files.list_folder(folders[name]) if folders[name].is_folder else {},
-        )
+        path = f"\\EFI\\{folders[name].name}"
+        inside = files.list_folder(folders[name]) if folders[name].is_folder else {}
         if name == "boot" and "bootx64.efi" in inside:
             return Chance(rank=CAN, reason=r"\EFI\BOOT\BOOTX64.EFI"), None
         if name == "microsoft" and "boot" in inside:
-            path, inside = f"{path}\\Boot", files.list_folder(inside["boot"])
+            path = f"{path}\\Boot"
+            inside = files.list_folder(inside["boot"])
         paths += [(LOADERS.index(own), f"{path}\\{inside[own].name}") for own in LOADERS if own in inside]
     if paths and partition.number:
         loader = EfiLoader(
-            path=min(paths)[1], number=partition.number, start=partition.start, size=partition.size,
+            path=min(paths)[1],
+            number=partition.number,
+            start=partition.start,
+            size=partition.size,
             signature=partition.signature,
-        )  # fmt: skip
+        )
         return Chance(rank=CAN, reason=loader.path), loader
     return Chance(rank=MAY, reason="only a script for UEFI's shell") if "startup.nsh" in root else nothing, None

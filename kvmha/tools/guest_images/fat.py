@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import struct
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 MOST_FOLDER = 1 << 15
 """Bytes of a folder that are read: a thousand entries."""
 
-LONG_NAME, LABEL, FOLDER, DELETED = 0x0F, 0x08, 0x10, 0xE5
+LONG_NAME = 0x0F
+LABEL = 0x08
+FOLDER = 0x10
+DELETED = 0xE5
 
 
 class Entry(Record):
@@ -37,7 +40,9 @@ class FileSystem:
         large_total, large_table, _, self._root_cluster = struct.unpack_from("<IIII", head, 32)
         if sector not in (512, 1024, 2048, 4096) or not (per_cluster and reserved and tables in (1, 2)):
             raise ValueError("not FAT")
-        self._read, self._cluster_size, self._table = read, sector * per_cluster, start + reserved * sector
+        self._read = read
+        self._cluster_size = sector * per_cluster
+        self._table = start + reserved * sector
         self._root = self._table + tables * (per_table or large_table) * sector
         self._data = self._root + -(-entries * 32 // sector) * sector
         self._clusters = (start + (total or large_total) * sector - self._data) // self._cluster_size
@@ -49,7 +54,8 @@ class FileSystem:
             content = self._read(self._root, min(self._data - self._root, MOST_FOLDER))
         else:
             content = self._read_chain(folder.cluster if folder else self._root_cluster)
-        entries, long_name = {}, b""
+        entries = {}
+        long_name = b""
         for raw in (content[at : at + 32] for at in range(0, len(content), 32)):
             if not raw[0]:
                 break

@@ -7,12 +7,12 @@ import os
 import stat
 import tempfile
 import threading
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.record import Record
 from kvmha.tools.packages.system_modules import import_from_system
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
     from typing import Any, BinaryIO
@@ -142,7 +142,8 @@ class GuestFiles:
     @contextlib.contextmanager
     def _reading(self, call: Callable[[str, str], object], path: str) -> Iterator[BinaryIO]:
         """Give what a call writes to a file, as it comes."""
-        (read, write), errors = os.pipe(), list[RuntimeError]()
+        (read, write) = os.pipe()
+        errors = list[RuntimeError]()
 
         def run() -> None:
             try:

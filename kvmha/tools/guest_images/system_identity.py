@@ -10,25 +10,31 @@ import os
 import re
 import tempfile
 import uuid
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 from kvmha.tools.guest_images.guestfs import launched
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Any
 
     from kvmha.host import Host
 
-MACHINE_ID, HOST_KEYS, HOST_NAME = "machine-id", "ssh host keys", "host name"
+MACHINE_ID = "machine-id"
+HOST_KEYS = "ssh host keys"
+HOST_NAME = "host name"
 
 KEY_TYPES = ("rsa", "ecdsa", "ed25519")
 
 FORGOTTEN = (
-    "/etc/ssh/ssh_host_dsa_key*", "/var/lib/systemd/random-seed", "/var/lib/dhcp/*.leases",
-    "/var/lib/dhclient/*.lease*", "/var/lib/NetworkManager/*.lease", "/var/lib/NetworkManager/secret_key",
-)  # fmt: skip
+    "/etc/ssh/ssh_host_dsa_key*",
+    "/var/lib/systemd/random-seed",
+    "/var/lib/dhcp/*.leases",
+    "/var/lib/dhclient/*.lease*",
+    "/var/lib/NetworkManager/*.lease",
+    "/var/lib/NetworkManager/secret_key",
+)
 """What the system makes anew, or does without. With a lease it would ask for the address of its origin."""
 
 CLOUD_INIT_OFF = "/etc/cloud/cloud-init.disabled"
@@ -96,7 +102,8 @@ def _renew_host_keys(host: Host, handle: Any, name: str) -> None:
     """Replace the keys that are there: without cloud-init, Debian makes no missing ones."""
     with tempfile.TemporaryDirectory(prefix="kvmha-keys-", dir="/run") as folder:
         for kind in KEY_TYPES:
-            path, new = f"/etc/ssh/ssh_host_{kind}_key", os.path.join(folder, kind)
+            path = f"/etc/ssh/ssh_host_{kind}_key"
+            new = os.path.join(folder, kind)
             if handle.is_file(path):
                 host.run("ssh-keygen", "-q", "-t", kind, "-N", "", "-C", name, "-f", new, timeout=KEYGEN_TIMEOUT_S)
                 for suffix in ("", ".pub"):

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.tools.domain.disk_elements import make_driver
 from kvmha.tools.domain.proof_definition import AGENT
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
@@ -22,9 +22,17 @@ LIBOSINFO = "http://libosinfo.org/xmlns/libvirt/domain/1.0"
 
 
 def make_argv(
-    name: str, *, memory_mib: int, vcpus: int, network: str, osinfo: str, firmware: str = "",
-    has_secure_boot: bool | None = None, has_tpm: bool | None = None, has_virtio: bool = False,
-) -> tuple[str, ...]:  # fmt: skip
+    name: str,
+    *,
+    memory_mib: int,
+    vcpus: int,
+    network: str,
+    osinfo: str,
+    firmware: str = "",
+    has_secure_boot: bool | None = None,
+    has_tpm: bool | None = None,
+    has_virtio: bool = False,
+) -> tuple[str, ...]:
     """Return the command that prints the definition of a machine with a disk and an empty CD drive.
 
     Unless they are given, virt-install chooses firmware, Secure Boot and TPM for the operating system, and without
@@ -33,12 +41,33 @@ def make_argv(
     bus, model = (",bus=virtio", ",model=virtio") if has_virtio else ("", "")
     tpm = () if has_tpm is None else ("--tpm", "emulator,model=tpm-crb,backend.version=2.0" if has_tpm else "none")
     return (
-        PROGRAM, "--connect", "qemu:///system", "--name", name, "--memory", str(memory_mib), "--vcpus", str(vcpus),
-        "--osinfo", osinfo, "--disk", f"path={STAND_IN}{bus}", "--disk", "device=cdrom",
-        "--network", network if network == "none" else f"bridge={network}{model}",
-        *_boot_options(firmware, has_secure_boot), *tpm,
-        "--graphics", "vnc,listen=none", "--sound", "none", "--import", "--dry-run", "--print-xml",
-    )  # fmt: skip
+        PROGRAM,
+        "--connect",
+        "qemu:///system",
+        "--name",
+        name,
+        "--memory",
+        str(memory_mib),
+        "--vcpus",
+        str(vcpus),
+        "--osinfo",
+        osinfo,
+        "--disk",
+        f"path={STAND_IN}{bus}",
+        "--disk",
+        "device=cdrom",
+        "--network",
+        network if network == "none" else f"bridge={network}{model}",
+        *_boot_options(firmware, has_secure_boot),
+        *tpm,
+        "--graphics",
+        "vnc,listen=none",
+        "--sound",
+        "none",
+        "--import",
+        "--dry-run",
+        "--print-xml",
+    )
 
 
 def _boot_options(firmware: str, has_secure_boot: bool | None) -> tuple[str, ...]:
@@ -67,9 +96,10 @@ def make_definition(host: Host, argv: tuple[str, ...], disk: str, *, disk_format
             device.remove(element)
         device.insert(0, new)
     # virt-install leaves it out for a system that gets its driver later, as Windows.
-    for devices in domain.findall("devices") if domain.find(f".//target[@name='{AGENT}']") is None else ():
-        channel = ElementTree.SubElement(devices, "channel", type="unix")
-        ElementTree.SubElement(channel, "target", type="virtio", name=AGENT)
+    if domain.find(f".//target[@name='{AGENT}']") is None:
+        for devices in domain.findall("devices"):
+            channel = ElementTree.SubElement(devices, "channel", type="unix")
+            ElementTree.SubElement(channel, "target", type="virtio", name=AGENT)
     return _format(domain)
 
 
@@ -77,9 +107,25 @@ def detect_os(host: Host, iso: str) -> str:
     """Return the value of --osinfo for an installer that libosinfo knows, or nothing. Raises CommandError."""
     # In a real libvirt it would make a storage pool of the image's folder.
     argv = (
-        PROGRAM, "--connect", "test:///default", "--name", "detect", "--memory", "64", "--disk", "none",
-        "--network", "none", "--cdrom", iso, "--osinfo", "detect=on,require=off", "--dry-run", "--print-xml", "1",
-    )  # fmt: skip
+        PROGRAM,
+        "--connect",
+        "test:///default",
+        "--name",
+        "detect",
+        "--memory",
+        "64",
+        "--disk",
+        "none",
+        "--network",
+        "none",
+        "--cdrom",
+        iso,
+        "--osinfo",
+        "detect=on,require=off",
+        "--dry-run",
+        "--print-xml",
+        "1",
+    )
     system = _parse_os(host.run(*argv, timeout=TIMEOUT_S).out)
     return system and f"id={system}"
 
@@ -112,7 +158,8 @@ def with_seed(xml: str, iso: str) -> str:
     It is a disk beside the guest's own: the kernel of Debian's genericcloud images has no driver for a SATA CD drive.
     """
     domain = _parse(xml)
-    own, drive = domain.find("devices/disk[@device='disk']/target"), _find_drive(domain)
+    own = domain.find("devices/disk[@device='disk']/target")
+    drive = _find_drive(domain)
     assert own is not None, "the machine has a disk"
     drive.set("device", "disk")
     drive[:] = [part for part in drive if part.tag != "address"]

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute
 from kvmha.tools.domain.disks import Disk, read_disk
 from kvmha.tools.kubevirt.parts import describe_rest, pop, pop_all, pop_flag, take, to_label
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from typing import Any
@@ -15,9 +16,15 @@ if TYPE_CHECKING:
 
 # What KubeVirt has for every guest: the buses, a console, a screen (virtctl vnc), and the guest agent's channel.
 NOT_NEEDED = (
-    "emulator", "console[@type='pty']", "serial[@type='pty']", "audio", "redirdev[@type='spicevmc']",
-    "input[@bus='ps2']", "channel[@type='spicevmc']", "channel/target[@name='org.qemu.guest_agent.0']/..",
-)  # fmt: skip
+    "emulator",
+    "console[@type='pty']",
+    "serial[@type='pty']",
+    "audio",
+    "redirdev[@type='spicevmc']",
+    "input[@bus='ps2']",
+    "channel[@type='spicevmc']",
+    "channel/target[@name='org.qemu.guest_agent.0']/..",
+)
 
 CONTROLLERS = ("pci", "usb", "sata", "ide", "virtio-serial")
 
@@ -55,7 +62,9 @@ class Devices:
     """The devices of one guest, with the networks and volumes that they use."""
 
     def __init__(self, name: str, boot: list[str], notes: list[str], sources: Mapping[str, tuple[str, ...]]) -> None:
-        self.name, self.notes, self._sources = name, notes, sources
+        self.name = name
+        self.notes = notes
+        self._sources = sources
         # Each kind once: the number goes to its first device.
         self._boot = {BOOT_DEVICES.get(device, device): number for number, device in enumerate(boot, 1)}
         self.networks: list[dict[str, Any]] = []
@@ -92,7 +101,8 @@ class Devices:
 
     def _convert_disk(self, disk: Element) -> dict[str, Any]:
         defined = read_disk(disk)
-        kind, device = disk.attrib.pop("device", "disk"), pop(disk, "target", "dev")
+        kind = disk.attrib.pop("device", "disk")
+        device = pop(disk, "target", "dev")
         label = f"disk {device}"
         bus = pop(disk, "target", "bus") or BUSES_BY_TARGET.get(device[:2], "ide")
         options: dict[str, Any] = {"bus": BUSES.get(bus, "sata" if kind == "cdrom" else "virtio")}
@@ -102,8 +112,10 @@ class Devices:
             options["readonly"] = True
         converted: dict[str, Any] = {"name": to_label(device), kind: options, **self._pop_boot_order(disk, kind)}
         for name, attribute, accepted in (
-            ("cache", "cache", CACHES), ("io", "io", IO_MODES), ("errorPolicy", "error_policy", ERROR_POLICIES),
-        ):  # fmt: skip
+            ("cache", "cache", CACHES),
+            ("io", "io", IO_MODES),
+            ("errorPolicy", "error_policy", ERROR_POLICIES),
+        ):
             value = pop(disk, "driver", attribute, accepted)
             if value:
                 converted[name] = value
@@ -117,12 +129,15 @@ class Devices:
         return converted
 
     def _add_volume(self, disk: Element, defined: Disk, name: str, label: str) -> None:
-        volume, image = to_label(f"{self.name}-{name}"), defined.image
+        volume = to_label(f"{self.name}-{name}")
+        image = defined.image
         self.volumes.append({"name": name, "dataVolume": {"name": volume}})
         source = (image.path, image.image_format) if is_simple(defined) else self._sources.get(defined.target, ())
         self.uploads.append(UploadedDisk(volume=volume, source=source))
         if not source:
-            layers = ["encryption"] * bool(image.encryption) + ["slice"] * bool(image.slice) + [*image.unknown]
+            layers = (
+                (["encryption"] if image.encryption else []) + (["slice"] if image.slice else []) + [*image.unknown]
+            )
             through = f", as the guest sees it through its {' and '.join(layers)}" if layers else ""
             self.notes.append(f"{label}: {image.label}: upload it yourself, to the data volume {volume}{through}")
         elif image.slice:
@@ -144,7 +159,8 @@ class Devices:
     def _convert_card(self, card: Element) -> dict[str, Any]:
         name = f"net{len(self.networks)}"
         kind = card.attrib.pop("type")
-        source, group = pop(card, "source", kind), pop(card, "source", "portgroup")
+        source = pop(card, "source", kind)
+        group = pop(card, "source", "portgroup")
         vlan = take(card, "vlan")
         tags = [tag.get("id", "") for tag in vlan.findall("tag")]
         # Cards that are apart here stay apart.
@@ -157,7 +173,8 @@ class Devices:
         if card.find("model") is None:
             self.notes.append(f"interface {name}: becomes virtio, where libvirt chooses rtl8139")
         converted: dict[str, Any] = {"name": name, "bridge": {}, **self._pop_boot_order(card, "interface")}
-        address, model = pop(card, "mac", "address"), pop(card, "model", "type", CARDS)
+        address = pop(card, "mac", "address")
+        model = pop(card, "model", "type", CARDS)
         if address:
             converted["macAddress"] = address
         if model:

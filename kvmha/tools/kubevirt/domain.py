@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.kubevirt.devices import Devices, UploadedDisk
 from kvmha.tools.kubevirt.parts import describe_rest, pop, pop_all, pop_flag, take
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -15,9 +16,17 @@ if TYPE_CHECKING:
 
 # What is read elsewhere, KubeVirt decides for every guest, or only libvirt on this host has to know.
 NOT_NEEDED = (
-    "name", "metadata", "memory", "currentMemory", "pm", "seclabel", "on_poweroff[.='destroy']",
-    "on_reboot[.='restart']", "on_crash[.='destroy']", "on_crash[.='restart']",
-)  # fmt: skip
+    "name",
+    "metadata",
+    "memory",
+    "currentMemory",
+    "pm",
+    "seclabel",
+    "on_poweroff[.='destroy']",
+    "on_reboot[.='restart']",
+    "on_crash[.='destroy']",
+    "on_crash[.='restart']",
+)
 
 KEYS_IN_TEMPLATE = ("secboot", ".ms.", "-ms-", "snakeoil", "-suse-", "-opensuse-")
 """What the names of UEFI variables have in them that come with enrolled keys, in Debian, RHEL and SLES."""
@@ -27,19 +36,37 @@ ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "s390x": "s390x"}
 CPU_MODES = ("host-passthrough", "host-model")
 
 HUGE_PAGES = {
-    ("2048", "KiB"): "2Mi", ("2", "M"): "2Mi", ("2", "MiB"): "2Mi",
-    ("1048576", "KiB"): "1Gi", ("1", "G"): "1Gi", ("1", "GiB"): "1Gi",
-}  # fmt: skip
+    ("2048", "KiB"): "2Mi",
+    ("2", "M"): "2Mi",
+    ("2", "MiB"): "2Mi",
+    ("1048576", "KiB"): "1Gi",
+    ("1", "G"): "1Gi",
+    ("1", "GiB"): "1Gi",
+}
 
 TIMERS = {"rtc": "rtc", "pit": "pit", "hpet": "hpet", "kvmclock": "kvm", "hypervclock": "hyperv"}
 
 HYPERV_FEATURES = {
-    "stimer": "synictimer", "vendor_id": "vendorid",
-    **{name: name for name in (
-        "relaxed", "vapic", "spinlocks", "vpindex", "runtime", "synic", "reset", "frequencies", "reenlightenment",
-        "tlbflush", "ipi", "evmcs",
-    )},
-}  # fmt: skip
+    "stimer": "synictimer",
+    "vendor_id": "vendorid",
+    **{
+        name: name
+        for name in (
+            "relaxed",
+            "vapic",
+            "spinlocks",
+            "vpindex",
+            "runtime",
+            "synic",
+            "reset",
+            "frequencies",
+            "reenlightenment",
+            "tlbflush",
+            "ipi",
+            "evmcs",
+        )
+    },
+}
 
 
 class ConvertedDomain(Record):
@@ -99,7 +126,8 @@ def _note_balloon(root: Element, memory_mib: int, notes: list[str]) -> None:
 
 
 def _convert_cpu(root: Element, vcpus: int, notes: list[str]) -> dict[str, Any]:
-    count, cpu = take(root, "vcpu"), take(root, "cpu")
+    count = take(root, "vcpu")
+    cpu = take(root, "cpu")
     count.attrib.pop("placement", None)
     # The topology also counts the processors that are not plugged in.
     has_spare = count.attrib.pop("current", None) not in (None, (count.text or "").strip())
@@ -157,7 +185,8 @@ def _convert_clock(root: Element, notes: list[str]) -> dict[str, Any]:
         del timer.attrib["name"]
         notes += describe_rest(timer, f"clock timer {name}")
         clock.remove(timer)
-    zone, offset = clock.attrib.pop("timezone", ""), clock.attrib.pop("offset", "utc")
+    zone = clock.attrib.pop("timezone", "")
+    offset = clock.attrib.pop("offset", "utc")
     if offset != "utc" and not zone:
         notes.append(f"clock offset={offset}: UTC instead (domain.clock.timezone sets another time)")
     notes += describe_rest(clock, "clock")
@@ -221,7 +250,8 @@ def _convert_machine(root: Element, architecture: str, notes: list[str]) -> dict
 
 def _convert_firmware(root: Element, features: dict[str, Any], notes: list[str]) -> dict[str, Any]:
     """Return the firmware, and have the features what a secure boot needs."""
-    system, uuid = take(root, "os"), (take(root, "uuid").text or "").strip()
+    system = take(root, "os")
+    uuid = (take(root, "uuid").text or "").strip()
     converted: dict[str, Any] = {"uuid": uuid} if uuid else {}
     loader = take(system, "loader")
     if system.attrib.pop("firmware", "") == "efi" or loader.get("type") == "pflash":

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import math
 import shlex
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
     from kvmha.tools.kubevirt.devices import UploadedDisk
     from kvmha.tools.kubevirt.domain import ConvertedDomain
 
-VIRTUAL_MACHINE, MIGRATION_POLICY, UPLOAD = "virtual-machine.yaml", "migration-policy.yaml", "upload.sh"
+VIRTUAL_MACHINE = "virtual-machine.yaml"
+MIGRATION_POLICY = "migration-policy.yaml"
+UPLOAD = "upload.sh"
 
 LABEL = "kubevirt.io/vm"
 """By this label the policy finds its guest."""

@@ -34,7 +34,8 @@ AGENT_TIMEOUT = 3
 
 AGENT_LIMIT = 2 * AGENT_TIMEOUT + 1.0
 
-FREEZE, THAW = '{"execute":"guest-fsfreeze-freeze"}', '{"execute":"guest-fsfreeze-thaw"}'
+FREEZE = '{"execute":"guest-fsfreeze-freeze"}'
+THAW = '{"execute":"guest-fsfreeze-thaw"}'
 
 PING = '{"execute":"guest-ping"}'
 

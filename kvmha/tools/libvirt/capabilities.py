@@ -24,10 +24,11 @@ class Capabilities(Connection):
         """Return what it offers under KVM. Raises LibvirtError, also if it has no KVM."""
         texts = self._call(
             lambda _libvirt, connection: (
-                connection.getDomainCapabilities(None, None, None, "kvm", 0), connection.getCapabilities()
+                connection.getDomainCapabilities(None, None, None, "kvm", 0),
+                connection.getCapabilities(),
             ),
             limit=PROBE_LIMIT,
-        )  # fmt: skip
+        )
         domain, node = map(ElementTree.fromstring, texts)
         hyperv = domain.find("features/hyperv")
         names = tuple(each.text or "" for each in domain.findall("features/hyperv/enum[@name='features']/value"))

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.libvirt.connection import Connection, LibvirtError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.guest import GuestIdentity
 
@@ -22,4 +23,4 @@ class Screens(Connection):
 
 def console_argv(uri: str, uuid: str, *, takes_over: bool = False) -> tuple[str, ...]:
     """Return the command that attaches its terminal to a guest's serial console; --safe refuses a second one."""
-    return "virsh", "--connect", uri, "console", "--safe", *["--force"] * takes_over, uuid
+    return "virsh", "--connect", uri, "console", "--safe", *(["--force"] if takes_over else []), uuid

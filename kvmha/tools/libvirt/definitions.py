@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import find_domain
 from kvmha.tools.libvirt.migration import remove_mark, remove_note
 from kvmha.tools.libvirt.start_objects import StartObjects
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

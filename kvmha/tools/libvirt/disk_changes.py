@@ -113,10 +113,13 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
             aio = find_attribute(parse_tree(self.query_running(guest)), path, "io")
             source = {"filename": node["file"], **({"aio": aio} if aio else {})}
         options = {
-            **source, "driver": node["drv"], "node-name": node["node-name"],
-            "discard": "unmap", "detect-zeroes": "unmap",
+            **source,
+            "driver": node["drv"],
+            "node-name": node["node-name"],
+            "discard": "unmap",
+            "detect-zeroes": "unmap",
             "cache": {"direct": node["cache"]["direct"], "no-flush": node["cache"]["no-flush"]},
-        }  # fmt: skip
+        }
         self._execute(guest, "blockdev-reopen", options=[options])
 
     def set_copy_speed(self, guest: GuestIdentity, target: str, bandwidth_mib_s: int) -> None:
@@ -142,7 +145,8 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
         """Mark a guest with SWITCH_URI, and pause it. QEMU flushes all images then, also copies."""
 
         def act(libvirt: Any, domain: Any) -> None:
-            kind, where = libvirt.VIR_DOMAIN_METADATA_ELEMENT, libvirt.VIR_DOMAIN_AFFECT_LIVE
+            kind = libvirt.VIR_DOMAIN_METADATA_ELEMENT
+            where = libvirt.VIR_DOMAIN_AFFECT_LIVE
             domain.setMetadata(kind, "<paused/>", "kvmha-disk", SWITCH_URI, where)
             domain.suspend()
 
@@ -155,7 +159,8 @@ class DiskChanges(MemoryBitmaps, GuestBackup):
             if SWITCH_URI in domain.XMLDesc(0):
                 if tuple(domain.state()) == (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER):
                     domain.resume()
-                kind, where = libvirt.VIR_DOMAIN_METADATA_ELEMENT, libvirt.VIR_DOMAIN_AFFECT_LIVE
+                kind = libvirt.VIR_DOMAIN_METADATA_ELEMENT
+                where = libvirt.VIR_DOMAIN_AFFECT_LIVE
                 domain.setMetadata(kind, None, None, SWITCH_URI, where)
 
         self._change(guest, act)

@@ -13,7 +13,8 @@ FOLDER = "/var/log/libvirt/qemu"
 TAIL_BYTES = 64 * 1024
 """Bytes from the end of a log that hold a whole run: a start is written with its command line, of some kilobytes."""
 
-START, END = ": starting up libvirt version: ", ": shutting down, reason="
+START = ": starting up libvirt version: "
+END = ": shutting down, reason="
 
 NEVER_RAN_REASONS = ("failed",)
 """How a copy ends that never ran: its start failed, or the move was called off (qemuMigrationDstFinishActive).

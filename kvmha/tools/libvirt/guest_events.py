@@ -4,7 +4,8 @@ from __future__ import annotations
 
 READY = "listening"
 
-RESTART, POWER_OFF = "restart", "power-off"
+RESTART = "restart"
+POWER_OFF = "power-off"
 
 
 def listen_argv(uri: str) -> tuple[str, ...]:
@@ -17,7 +18,8 @@ def listen_argv(uri: str) -> tuple[str, ...]:
 
 def parse_endings(text: str, domain: str) -> list[str]:
     """Return RESTART and POWER_OFF for each time that a domain's system has ended by itself (libvirt 9.0 and 11)."""
-    endings, has_asked = [], False
+    endings = []
+    has_asked = False
     for line in text.splitlines():
         # The quotes around the name came with libvirt 7.1.
         event, _, details = line.replace("'", "").partition(": ")
@@ -25,6 +27,7 @@ def parse_endings(text: str, domain: str) -> list[str]:
             endings.append(RESTART)
             has_asked = False
         elif event == f"event lifecycle for domain {domain}" and details.startswith(("Shutdown", "Stopped", "Started")):
-            endings += [POWER_OFF] * (has_asked and details.startswith("Stopped"))
+            if has_asked and details.startswith("Stopped"):
+                endings.append(POWER_OFF)
             has_asked = details == "Shutdown Finished after guest request"
     return endings

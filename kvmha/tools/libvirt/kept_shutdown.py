@@ -9,6 +9,7 @@ import contextlib
 import os
 import select
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.host import ending_with_us
 from kvmha.tools.libvirt import CALL_LIMIT, LibvirtError
@@ -16,7 +17,6 @@ from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.connection import binding
 from kvmha.tools.libvirt.traced_binding import qemu_binding
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from typing import Any

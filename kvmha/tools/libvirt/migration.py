@@ -22,8 +22,9 @@ MIB = 1024.0 * 1024.0
 
 MIGRATION_OUT = "migration out"
 
-COPY_OF_DISK, BACKUP_OF_DISK = 2, 5
-"""libvirt's kinds of block jobs (virDomainBlockJobType)."""
+# libvirt's kinds of block jobs (virDomainBlockJobType).
+COPY_OF_DISK = 2
+BACKUP_OF_DISK = 5
 
 PROGRESS_LIMIT = 3.0
 """Seconds for a look at a migration: an older one is of no use."""
@@ -179,7 +180,8 @@ class GuestMigration(Connection):
             if order.downtime_ms:
                 # QEMU keeps the limit as a parameter, so it can be set before the job begins.
                 domain.migrateSetMaxDowntime(order.downtime_ms, 0)
-            flags, wishes = migration_flags(libvirt, order), _migration_parameters(libvirt, order)
+            flags = migration_flags(libvirt, order)
+            wishes = _migration_parameters(libvirt, order)
             if flags & libvirt.VIR_MIGRATE_PEER2PEER:
                 domain.migrateToURI3(order.target_uri, wishes, flags)
                 return
@@ -249,7 +251,8 @@ class GuestMigration(Connection):
         def act(libvirt: Any, connection: Any) -> None:
             domain = find_domain(libvirt, connection, guest)
             if domain is not None:
-                kind, where = libvirt.VIR_DOMAIN_METADATA_ELEMENT, libvirt.VIR_DOMAIN_AFFECT_LIVE
+                kind = libvirt.VIR_DOMAIN_METADATA_ELEMENT
+                where = libvirt.VIR_DOMAIN_AFFECT_LIVE
                 domain.setMetadata(kind, f"<{ELEMENT}>{escape(text)}</{ELEMENT}>", KEY, URI, where)
 
         self._call(act, limit=NOTE_LIMIT)
@@ -275,7 +278,8 @@ class GuestMigration(Connection):
         def act(libvirt: Any, connection: Any) -> None:
             domain = find_domain(libvirt, connection, guest)
             if domain is not None:
-                kind, where = libvirt.VIR_DOMAIN_METADATA_ELEMENT, libvirt.VIR_DOMAIN_AFFECT_LIVE
+                kind = libvirt.VIR_DOMAIN_METADATA_ELEMENT
+                where = libvirt.VIR_DOMAIN_AFFECT_LIVE
                 domain.setMetadata(kind, text if values else None, key if values else None, uri, where)
 
         self._call(act, limit=NOTE_LIMIT)

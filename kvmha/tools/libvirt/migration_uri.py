@@ -82,7 +82,9 @@ def daemon_address(uri: str) -> tuple[str, int] | None:
     ports = {"tcp": 16509, "tls": 16514, "": 16514}
     try:
         parts = urlsplit(uri)
-        transport, host, port = parts.scheme.partition("+")[2], parts.hostname, parts.port
+        transport = parts.scheme.partition("+")[2]
+        host = parts.hostname
+        port = parts.port
     except ValueError:
         return None
     return (host, port or ports[transport]) if host and transport in ports else None

@@ -214,7 +214,8 @@ class NodeFiles(Connection):
             with _open_pool(_libvirt, connection, MEMORY_FOLDER) as pool:
                 volume = pool.createXML(_volume_xml(f"kvmha-{os.getpid()}", mib * CHUNK, (0o600, 0, 0)), 0)
                 try:
-                    stream, left = connection.newStream(FROM_START), [mib * CHUNK]
+                    stream = connection.newStream(FROM_START)
+                    left = [mib * CHUNK]
 
                     def give(_stream: Any, count: int, _opaque: Any) -> bytes:
                         data = PROBE_DATA[: min(count, left[0])]
@@ -278,7 +279,9 @@ def _upload(
 ) -> CopyResult:
     import hashlib
 
-    digest, at, sent = hashlib.sha256(), 0, 0
+    digest = hashlib.sha256()
+    at = 0
+    sent = 0
 
     def read(_stream: Any, count: int, _opaque: Any) -> bytes:
         nonlocal at, sent
@@ -312,7 +315,8 @@ def _upload(
 def _download(libvirt: Any, connection: Any, volume: Any, on_bytes: Callable[[int], None]) -> str:
     import hashlib
 
-    digest, at = hashlib.sha256(), 0
+    digest = hashlib.sha256()
+    at = 0
 
     def take(_stream: Any, data: bytes, _opaque: Any) -> int:
         nonlocal at

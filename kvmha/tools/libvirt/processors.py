@@ -76,10 +76,13 @@ class ProcessorQueries(Connection):
         from kvmha.tools.domain import parse_tree
         from kvmha.tools.domain.processor import parse_cpu
 
-        source, cpu, kind = source or self, parse_cpu(definition), parse_tree(definition).get("type", "")
+        source = source or self
+        cpu = parse_cpu(definition)
+        kind = parse_tree(definition).get("type", "")
         if cpu.mode == processors.CUSTOM and not cpu.model:
             return None
-        here, there = source.processor(kind, (cpu.model,)), self.processor(kind)
+        here = source.processor(kind, (cpu.model,))
+        there = self.processor(kind)
         if here is None or there is None or (cpu.mode == processors.CUSTOM and cpu.model not in here.model_features):
             return None
         return processors.compare(cpu, here, there)

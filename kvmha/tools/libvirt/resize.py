@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.libvirt import Libvirt
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.guest import GuestIdentity
 

@@ -6,9 +6,10 @@ them, and libvirt knows nothing of them that could keep the guest from migrating
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

@@ -27,7 +27,8 @@ def pause_after_shutdown(uri: str, uuid: str) -> None:
 
     libvirt.registerErrorHandler(lambda _context, _error: None, None)
     libvirt.virEventRegisterDefaultImpl()
-    connection, events = libvirt.open(uri), list[str]()
+    connection = libvirt.open(uri)
+    events = list[str]()
     domain = connection.lookupByUUIDString(uuid)
     libvirt_qemu.qemuMonitorEventRegister(connection, domain, None, lambda *event: events.append(event[2]), None, 0)
     tell("ready")

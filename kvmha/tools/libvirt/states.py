@@ -33,9 +33,18 @@ STATES = tuple(REASONS)
 
 # virDomainJobOperation, in its order; a guest without a job has no operation.
 JOBS = (
-    "", "start", "save", "restore", "migration in", "migration out", "snapshot", "snapshot revert", "dump", "backup",
+    "",
+    "start",
+    "save",
+    "restore",
+    "migration in",
+    "migration out",
+    "snapshot",
+    "snapshot revert",
+    "dump",
+    "backup",
     "snapshot delete",
-)  # fmt: skip
+)
 BACKUP = "backup"
 
 MIGRATION_OPERATIONS = (4, 5)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.policy.units import KIB
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import Connection, find_domain
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -28,14 +28,24 @@ NS = 1e9
 
 CPU = {"time": ("time", NS), "wait": ("wait", NS), "delay": ("delay", NS)}
 MEMORY = {
-    "current_balloon": "current", "maximum": "maximum", "rss": "rss", "unused": "unused", "available": "available",
+    "current_balloon": "current",
+    "maximum": "maximum",
+    "rss": "rss",
+    "unused": "unused",
+    "available": "available",
     "usable": "usable",
-}  # fmt: skip
+}
 DISK = {
-    "read_bytes": ("rd.bytes", 1), "read_requests": ("rd.reqs", 1), "read_time": ("rd.times", NS),
-    "write_bytes": ("wr.bytes", 1), "write_requests": ("wr.reqs", 1), "write_time": ("wr.times", NS),
-    "flush_requests": ("fl.reqs", 1), "flush_time": ("fl.times", NS), "capacity": ("capacity", 1),
-}  # fmt: skip
+    "read_bytes": ("rd.bytes", 1),
+    "read_requests": ("rd.reqs", 1),
+    "read_time": ("rd.times", NS),
+    "write_bytes": ("wr.bytes", 1),
+    "write_requests": ("wr.reqs", 1),
+    "write_time": ("wr.times", NS),
+    "flush_requests": ("fl.reqs", 1),
+    "flush_time": ("fl.times", NS),
+    "capacity": ("capacity", 1),
+}
 INTERFACE = {
     f"{direction}_{name}": (f"{short}.{field}", 1)
     for direction, short in (("receive", "rx"), ("transmit", "tx"))
@@ -76,7 +86,8 @@ class StatisticsReader(Connection):
 
         def query(libvirt: Any, connection: Any) -> tuple[DomainStatistics, ...]:
             wanted = _select_kinds(libvirt, kinds)
-            domains, flags = connection.listAllDomains(), libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
+            domains = connection.listAllDomains()
+            flags = libvirt.VIR_CONNECT_GET_ALL_DOMAINS_STATS_NOWAIT
             # A domain that has ended since is left out by libvirt.
             calls = [
                 functools.partial(connection.domainListGetStats, domains[first::AT_ONCE], wanted, flags)

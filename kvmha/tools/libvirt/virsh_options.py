@@ -12,7 +12,10 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-FLAG, NUMBER, TEXT, LIST = "flag", "number", "text", "list"
+FLAG = "flag"
+NUMBER = "number"
+TEXT = "text"
+LIST = "list"
 
 
 class Option(Record):
@@ -159,7 +162,8 @@ def _pair_with_values(words: list[str]) -> tuple[dict[str, str], list[str]]:
         option = OPTIONS.get(name)
         takes_value = option.kind != FLAG if option else name in _REFUSED_WITH_VALUE
         if takes_value and not equals and rest and not rest[0].startswith("--"):
-            value, equals = rest.pop(0), "="
+            value = rest.pop(0)
+            equals = "="
         if option is None:
             errors.append(_option_error(name, word))
         elif option.kind == FLAG and equals:

@@ -76,7 +76,8 @@ def parse(text: str) -> tuple[Mount, ...]:
     mounts = []
     for line in text.splitlines():
         before, _, after = line.partition(" - ")
-        left, right = before.split(" "), after.split(" ")
+        left = before.split(" ")
+        right = after.split(" ")
         major, _, minor = left[2].partition(":") if len(left) > 4 else ("", "", "")
         if len(right) < 3 or not (major.isdigit() and minor.isdigit()):
             continue
@@ -110,7 +111,9 @@ def mount_of(mounts: Sequence[Mount], path: str) -> Mount | None:
 
 def resolve_path(host: Host, path: str, mounts: Sequence[Mount], *, may_hang: bool = False) -> tuple[str, Mount | None]:
     """Return a path without symbolic links, and its mount; links on a server are followed only with may_hang."""
-    parts, real, links = path.split("/")[::-1], "", 0
+    parts = path.split("/")[::-1]
+    real = ""
+    links = 0
     while parts:
         part = parts.pop()
         if part in ("", "."):
@@ -151,7 +154,8 @@ def parse_nfs_leases(text: str) -> dict[str, int]:
     """Return the same from the text of /proc/self/mountstats."""
     leases = {}
     for block in f"\n{text}".split("\ndevice ")[1:]:
-        point, lease = re.match(r"\S+ mounted on (\S+)", block), re.search(r"\blease_time=([0-9]+)", block)
+        point = re.match(r"\S+ mounted on (\S+)", block)
+        lease = re.search(r"\blease_time=([0-9]+)", block)
         if point and lease:
             leases[_unescape(point[1])] = int(lease[1])
     return leases

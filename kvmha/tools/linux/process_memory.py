@@ -6,8 +6,8 @@ The kernel walks through all pages of the process for the two larger files.
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
@@ -39,9 +39,10 @@ def parse_numa_maps(text: str, nodes: int) -> tuple[int, ...]:
     sums = [0] * nodes
     for line in text.splitlines():
         page = re.search(r" kernelpagesize_kB=(\d+)", line, re.ASCII)
-        for node, count in re.findall(r" N(\d+)=(\d+)", line, re.ASCII) if page else ():
-            if page and int(node) < nodes:
-                sums[int(node)] += int(count) * int(page[1])
+        if page:
+            for node, count in re.findall(r" N(\d+)=(\d+)", line, re.ASCII):
+                if page and int(node) < nodes:
+                    sums[int(node)] += int(count) * int(page[1])
     return tuple(sums)
 
 

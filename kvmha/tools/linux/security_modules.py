@@ -12,9 +12,12 @@ APPARMOR_PROFILES = "/sys/kernel/security/apparmor/profiles"
 SELINUX = "/sys/fs/selinux"
 
 SELINUX_BOOLEANS = {
-    "nfs": "virt_use_nfs", "nfs4": "virt_use_nfs", "cifs": "virt_use_samba", "smb3": "virt_use_samba",
+    "nfs": "virt_use_nfs",
+    "nfs4": "virt_use_nfs",
+    "cifs": "virt_use_samba",
+    "smb3": "virt_use_samba",
     "fuse": "virt_use_fusefs",
-}  # fmt: skip
+}
 """By type of file system, what lets a guest use its files (virt.te of selinux-policy)."""
 
 MODULE = "/usr/share/kvmha/selinux/kvmha.cil"

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import CommandError
 from kvmha.tools.packages.system_modules import import_from_system
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
@@ -35,8 +36,9 @@ def export_uri(name: str, socket: str) -> str:
 ALLOCATION = "base:allocation"
 """Every server's context that tells which parts have data."""
 
-WRITTEN, ZEROS = 1, 2
-"""What a part is marked with: written, in a context of a dirty bitmap; zeros, in that of the allocation."""
+# What a part is marked with: written, in a context of a dirty bitmap; zeros, in that of the allocation.
+WRITTEN = 1
+ZEROS = 2
 
 
 def read_marked_parts(uri: str, context: str, mark: int = WRITTEN) -> tuple[tuple[int, int], ...]:

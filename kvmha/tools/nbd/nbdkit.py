@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, ending_with_us
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
@@ -20,8 +20,9 @@ START_LIMIT = 30.0
 SCRATCH = "/var/tmp"
 """Where it keeps what is written, in a file without a name (nbdkit-cow-filter(1))."""
 
-SOCKET_LABEL, FILE_LABEL = "system_u:object_r:svirt_socket_t:s0", "system_u:object_r:svirt_image_t:s0"
-"""With these a confined QEMU may connect to a socket, and open its file (virt.te of selinux-policy)."""
+# With these a confined QEMU may connect to a socket, and open its file (virt.te of selinux-policy).
+SOCKET_LABEL = "system_u:object_r:svirt_socket_t:s0"
+FILE_LABEL = "system_u:object_r:svirt_image_t:s0"
 
 START = """\
 ulimit -S -n "$(ulimit -H -n)" && ulimit -S -s "$(ulimit -H -s)" && cd "$1" || exit
@@ -41,9 +42,15 @@ def serve_sftp_argv(name: str, port: str, path: str, socket: str) -> tuple[str, 
 
 @contextlib.contextmanager
 def serve_files(
-    host: Host, folder: str, paths: Sequence[str], socket: str, *, launcher: tuple[str, ...], owner: int,
+    host: Host,
+    folder: str,
+    paths: Sequence[str],
+    socket: str,
+    *,
+    launcher: tuple[str, ...],
+    owner: int,
     has_labels: bool = False,
-) -> Iterator[None]:  # fmt: skip
+) -> Iterator[None]:
     """Serve the files of a folder, one after the other, as one disk at a socket that belongs to a user.
 
     ``launcher`` is a command that starts another one where the folder can be seen. ``has_labels`` gives the

@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 20.0
 
-LINUX, OPEN_VSWITCH = "linux", "openvswitch"
+LINUX = "linux"
+OPEN_VSWITCH = "openvswitch"
 
 HAS_VLANS = "[ -d /proc/net/vlan ] || modprobe --quiet --dry-run 8021q"
 

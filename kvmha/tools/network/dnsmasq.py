@@ -6,10 +6,10 @@ import contextlib
 import os
 import pwd
 import select
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
     from ipaddress import IPv4Interface, IPv6Interface
@@ -23,9 +23,18 @@ START_LIMIT = 10.0
 CAPABILITIES = "+net_admin,+net_raw,+net_bind_service"
 
 OPTIONS = (
-    "--no-daemon", "--conf-file=/dev/null", "--log-facility=-", "--port=0", "--leasefile-ro", "--no-ping",
-    "--dhcp-authoritative", "--dhcp-ignore-clid", "--quiet-dhcp", "--quiet-dhcp6", "--quiet-ra",
-)  # fmt: skip
+    "--no-daemon",
+    "--conf-file=/dev/null",
+    "--log-facility=-",
+    "--port=0",
+    "--leasefile-ro",
+    "--no-ping",
+    "--dhcp-authoritative",
+    "--dhcp-ignore-clid",
+    "--quiet-dhcp",
+    "--quiet-dhcp6",
+    "--quiet-ra",
+)
 """No DNS, and no file of the node. An initramfs and its system ask with different client identifiers."""
 
 
@@ -46,10 +55,17 @@ def offer_addresses(host: Host, offers: Mapping[IPv4Interface | IPv6Interface, S
     # dnsmasq could change its user itself, but would then not end with this process.
     user = pwd.getpwnam("nobody")
     pid, fd = host.start_streaming(
-        "setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups", f"--inh-caps={CAPABILITIES}",
-        f"--ambient-caps={CAPABILITIES}", "--pdeathsig=KILL",
-        program, *OPTIONS, *ranges,
-    )  # fmt: skip
+        "setpriv",
+        f"--reuid={user.pw_uid}",
+        f"--regid={user.pw_gid}",
+        "--clear-groups",
+        f"--inh-caps={CAPABILITIES}",
+        f"--ambient-caps={CAPABILITIES}",
+        "--pdeathsig=KILL",
+        program,
+        *OPTIONS,
+        *ranges,
+    )
     try:
         output = os.read(fd, 4096).decode("utf-8", "replace") if select.select([fd], [], [], START_LIMIT)[0] else ""
         if "started" not in output:

@@ -8,15 +8,16 @@ import http.client
 import urllib.error
 import urllib.parse
 import urllib.request
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
 
-SILENCE_S, CHUNK_BYTES = 60.0, 1 << 20
+SILENCE_S = 60.0
+CHUNK_BYTES = 1 << 20
 
 ERRORS = (OSError, ValueError, http.client.HTTPException)
 
@@ -30,7 +31,8 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
 
     def redirect_request(self, request: Any, answer: Any, code: int, message: str, headers: Any, url: str) -> Any:
         """Return the request for the new address."""
-        old, new = urllib.parse.urlsplit(request.full_url), urllib.parse.urlsplit(url)
+        old = urllib.parse.urlsplit(request.full_url)
+        new = urllib.parse.urlsplit(url)
         if new.scheme not in (old.scheme, "https"):
             raise urllib.error.URLError(f"the server redirects from {old.scheme} to {new.scheme}, which is not allowed")
         following = super().redirect_request(request, answer, code, message, headers, url)

@@ -5,13 +5,21 @@ from __future__ import annotations
 import _socket
 import struct
 
-SENDER, RECEIVER = 6, 0
-"""Where a frame has the address that is compared."""
+# Where a frame has the address that is compared.
+SENDER = 6
+RECEIVER = 0
 
-_ALL_PROTOCOLS, _IPV4, _ARP = 0x0003, b"\x08\x00", b"\x08\x06"
-_SO_ATTACH_FILTER, _SOL_PACKET, _IGNORE_OUTGOING = 26, 263, 23
-_LOAD_WORD, _LOAD_HALF, _IF_EQUAL, _RETURN = 0x20, 0x28, 0x15, 0x06
-"""asm-generic/socket.h, linux/socket.h, linux/if_packet.h (since Linux 4.20) and linux/bpf_common.h."""
+_ALL_PROTOCOLS = 0x0003
+_IPV4 = b"\x08\x00"
+_ARP = b"\x08\x06"
+_SO_ATTACH_FILTER = 26
+_SOL_PACKET = 263
+_IGNORE_OUTGOING = 23
+# asm-generic/socket.h, linux/socket.h, linux/if_packet.h (since Linux 4.20) and linux/bpf_common.h.
+_LOAD_WORD = 0x20
+_LOAD_HALF = 0x28
+_IF_EQUAL = 0x15
+_RETURN = 0x06
 
 _LENGTH = 64
 """Bytes of a frame that are read."""

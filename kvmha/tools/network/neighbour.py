@@ -15,17 +15,25 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
-_ETH_ARP, _ETH_IPV6 = 0x0806, 0x86DD
+_ETH_ARP = 0x0806
+_ETH_IPV6 = 0x86DD
 _BROADCAST = b"\xff" * 6
 _NOBODY = b"\0" * 6
-_REQUEST, _REPLY = 1, 2
-_ICMPV6, _SOLICITATION, _ADVERTISEMENT = 58, 135, 136
+_REQUEST = 1
+_REPLY = 2
+_ICMPV6 = 58
+_SOLICITATION = 135
+_ADVERTISEMENT = 136
 _ALL_NODES = bytes.fromhex("ff020000000000000000000000000001")
 _UNSPECIFIED = bytes(16)
-_TARGET_OPTION, _SOURCE_OPTION = 2, 1
-_OVERRIDE, _ROUTER = 0x20000000, 0x80000000
-_ICMP6_FILTER, _SO_BINDTODEVICE, _IPV6_JOIN_GROUP = 1, 25, 20
-"""linux/icmpv6.h, asm-generic/socket.h, linux/in6.h: not in every build of Python's module."""
+_TARGET_OPTION = 2
+_SOURCE_OPTION = 1
+_OVERRIDE = 0x20000000
+_ROUTER = 0x80000000
+# linux/icmpv6.h, asm-generic/socket.h, linux/in6.h: not in every build of Python's module.
+_ICMP6_FILTER = 1
+_SO_BINDTODEVICE = 25
+_IPV6_JOIN_GROUP = 20
 
 
 class AddressClaim(Record):
@@ -41,7 +49,8 @@ class ArpPort:
     """IPv4 on one link. Raises OSError where the link has gone or is down."""
 
     def __init__(self, host: Host, name: str, mac: bytes) -> None:
-        self._host, self._mac = host, mac
+        self._host = host
+        self._mac = mac
         self._raw = _packet_socket(name, _ETH_ARP)
 
     def announce(self, address: str) -> None:
@@ -81,7 +90,9 @@ class NdpPort:
     """IPv6 on one link. Raises OSError where the link has gone or is down."""
 
     def __init__(self, host: Host, name: str, index: int, mac: bytes, *, is_router: bool = False) -> None:
-        self._host, self._mac, self._index = host, mac, index
+        self._host = host
+        self._mac = mac
+        self._index = index
         self._flags = _OVERRIDE | (_ROUTER if is_router else 0)
         self._raw = _packet_socket(name, 0)
         try:
@@ -170,7 +181,9 @@ def parse_arp(frame: bytes, address: bytes) -> AddressClaim | None:
     """Return who claims an address in an ARP packet, or wants it (RFC 5227, section 2.1.1); None for all others."""
     if len(frame) < 42 or frame[12:20] != struct.pack("!HHHBB", _ETH_ARP, 1, 0x0800, 6, 4):
         return None
-    mac, sender, target = frame[22:28], frame[28:32], frame[38:42]
+    mac = frame[22:28]
+    sender = frame[28:32]
+    target = frame[38:42]
     is_probe = sender == bytes(4) and target == address and frame[20:22] == struct.pack("!H", _REQUEST)
     return AddressClaim(who=mac.hex(":"), is_probe=is_probe) if is_probe or sender == address else None
 

@@ -11,10 +11,10 @@ import errno
 import select
 import socket
 import time
+from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 

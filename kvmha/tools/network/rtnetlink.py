@@ -23,23 +23,47 @@ TRIES = 10
 """Dumps of a table that somebody changes meanwhile, before we give up."""
 
 # linux/netlink.h and linux/rtnetlink.h.
-_ERROR, _DONE = 2, 3
-_REQUEST, _ACK, _DUMP, _INTERRUPTED = 0x1, 0x4, 0x300, 0x10
-_NEWLINK, _GETLINK, _NEWADDR, _GETADDR = 16, 18, 20, 22
-_NEWNEIGHBOUR, _GETNEIGHBOUR = 28, 30
+_ERROR = 2
+_DONE = 3
+_REQUEST = 0x1
+_ACK = 0x4
+_DUMP = 0x300
+_INTERRUPTED = 0x10
+_NEWLINK = 16
+_GETLINK = 18
+_NEWADDR = 20
+_GETADDR = 22
+_NEWNEIGHBOUR = 28
+_GETNEIGHBOUR = 30
 _NESTED = 0x8000
 # IFA_* in linux/if_addr.h.
-_IFA_ADDRESS, _IFA_LOCAL, _IFA_LABEL, _IFA_FLAGS = 1, 2, 3, 8
+_IFA_ADDRESS = 1
+_IFA_LOCAL = 2
+_IFA_LABEL = 3
+_IFA_FLAGS = 8
 # NDA_* and NUD_PERMANENT in linux/neighbour.h.
-_NDA_DST, _NDA_LLADDR, _PERMANENT = 1, 2, 0x80
+_NDA_DST = 1
+_NDA_LLADDR = 2
+_PERMANENT = 0x80
 # IFLA_* in linux/if_link.h.
-_IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_LINK, _IFLA_MASTER = 1, 3, 5, 10
-_IFLA_LINKINFO, _IFLA_AF_SPEC, _IFLA_EXT_MASK, _IFLA_LINK_NETNSID = 18, 26, 29, 37
-_IFLA_PROP_LIST, _IFLA_ALT_IFNAME, _IFLA_INFO_KIND = 52, 53, 1
+_IFLA_ADDRESS = 1
+_IFLA_IFNAME = 3
+_IFLA_LINK = 5
+_IFLA_MASTER = 10
+_IFLA_LINKINFO = 18
+_IFLA_AF_SPEC = 26
+_IFLA_EXT_MASK = 29
+_IFLA_LINK_NETNSID = 37
+_IFLA_PROP_LIST = 52
+_IFLA_ALT_IFNAME = 53
+_IFLA_INFO_KIND = 1
 _SKIP_STATS = 1 << 3
-_IFLA_INET_CONF, _PROMOTE_SECONDARIES = 1, 20
+_IFLA_INET_CONF = 1
+_PROMOTE_SECONDARIES = 20
 # linux/if.h and linux/if_arp.h.
-_IFF_UP, _IFF_LOWER_UP, _ETHERNET = 0x1, 0x10000, 1
+_IFF_UP = 0x1
+_IFF_LOWER_UP = 0x10000
+_ETHERNET = 1
 _IFNAMSIZ = 16
 
 
@@ -172,7 +196,9 @@ def parse_address(message: bytes) -> Address:
     """Read an RTM_NEWADDR message: struct ifaddrmsg and its attributes."""
     import _socket
 
-    family, prefix, flags = message[0], message[1], message[2]
+    family = message[0]
+    prefix = message[1]
+    flags = message[2]
     attributes_by_kind = dict(attributes(message[8:]))
     if _IFA_FLAGS in attributes_by_kind:
         flags = _number(attributes_by_kind[_IFA_FLAGS])
@@ -191,7 +217,8 @@ def parse_address(message: bytes) -> Address:
 
 def parse_link(message: bytes) -> Link:
     """Read an RTM_NEWLINK message: struct ifinfomsg and its attributes."""
-    hardware, flags = _number(message[2:4]), _number(message[8:12])
+    hardware = _number(message[2:4])
+    flags = _number(message[8:12])
     attributes_by_kind = dict(attributes(message[16:]))
     info = dict(attributes(attributes_by_kind.get(_IFLA_LINKINFO, b"")))
     names = attributes(attributes_by_kind.get(_IFLA_PROP_LIST, b""))
@@ -215,7 +242,8 @@ def parse_neighbour(message: bytes) -> Neighbour | None:
     import _socket
 
     attributes_by_kind = dict(attributes(message[12:]))
-    mac, packed = attributes_by_kind.get(_NDA_LLADDR, b""), attributes_by_kind.get(_NDA_DST, b"")
+    mac = attributes_by_kind.get(_NDA_LLADDR, b"")
+    packed = attributes_by_kind.get(_NDA_DST, b"")
     if len(mac) != 6 or _number(message[8:10]) & _PERMANENT:
         return None
     address = _socket.inet_ntop(_socket.AF_INET, packed) if len(packed) == 4 else ""
@@ -239,7 +267,8 @@ def attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
 def _dump_table(question: int, answer: int, body: bytes) -> list[bytes]:
     """Return the messages of a whole table, none of them from before a change that came in between."""
     for _ in range(TRIES):
-        messages, is_whole = [], True
+        messages = []
+        is_whole = True
         for kind, flags, message in _request(question, _DUMP, body):
             is_whole = is_whole and not flags & _INTERRUPTED
             if kind == answer:
@@ -264,7 +293,8 @@ def _request(question: int, flags: int, body: bytes) -> Iterator[tuple[int, int,
             data = kernel.recv(262144)
             at = 0
             while at + 16 <= len(data):
-                length, kind = _number(data[at : at + 4]), _number(data[at + 4 : at + 6])
+                length = _number(data[at : at + 4])
+                kind = _number(data[at + 4 : at + 6])
                 payload = data[at + 16 : at + length]
                 # NLMSG_DONE carries an error number as well, where a dump broke off.
                 number = int.from_bytes(payload[:4], sys.byteorder, signed=True) if kind in (_ERROR, _DONE) else 0

@@ -26,8 +26,9 @@ STALL_S = 0.5
 """The clients check the time ten times a second. If more than this has passed, this machine stood still, and a target
 that did not answer meanwhile was not away."""
 
-SERVICE, ADDRESS = "service", "address"
-"""What counts as an answer: a connection; or any sign of the address, a refusal included."""
+# What counts as an answer: a connection; or any sign of the address, a refusal included.
+SERVICE = "service"
+ADDRESS = "address"
 
 CLOSED_PORT = 9
 """Nothing listens there (discard, RFC 863): a refusal shows that the address is there."""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.policy.shutdown import UpsState
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
@@ -27,9 +27,11 @@ def parse_state(text: str) -> UpsState | None:
     if not {"OL", "OB"} & set(flags):
         return None
     return UpsState(
-        is_on_battery="OB" in flags, is_forced="FSD" in flags, runtime_s=_parse_seconds(values.get("battery.runtime")),
+        is_on_battery="OB" in flags,
+        is_forced="FSD" in flags,
+        runtime_s=_parse_seconds(values.get("battery.runtime")),
         warning_s=_parse_seconds(values.get("battery.runtime.low")),
-    )  # fmt: skip
+    )
 
 
 def _parse_seconds(text: str | None) -> float | None:

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
 
-BLOCK, PREFIX = "kvmha-absences", "kvmha-absence-"
+BLOCK = "kvmha-absences"
+PREFIX = "kvmha-absence-"
 
 NO_SUCH_OBJECT = 105
 """The exit code of cibadmin for an XPath that nothing matches."""

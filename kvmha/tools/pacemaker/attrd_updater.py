@@ -10,8 +10,9 @@ if TYPE_CHECKING:
 
 PROGRAM = "attrd_updater"
 
-NO_CLUSTER, NO_SUCH = 102, (78, 105)
-"""Exit codes. For an attribute that no node has had, 2.1.5 and 3.0.0 answer 78; 105 is that of the other programs."""
+# Exit codes. For an attribute that no node has had, 2.1.5 and 3.0.0 answer 78; 105 is that of the other programs.
+NO_CLUSTER = 102
+NO_SUCH = (78, 105)
 
 
 def write(host: Host, name: str, value: str, *, timeout: float, ok: tuple[int, ...] = (0,)) -> None:

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
 FOLDER = "/etc/booth"
 
-EXPIRE_S, TIMEOUT_S, RETRIES = 600.0, 5.0, 10
-"""boothd(8): what holds where a ticket says nothing."""
+# boothd(8): what holds where a ticket says nothing.
+EXPIRE_S = 600.0
+TIMEOUT_S = 5.0
+RETRIES = 10
 
 DEFAULTS = "__defaults__"
 """The ticket whose values hold for all that follow."""
@@ -44,7 +47,8 @@ def parse(text: str) -> BoothConf:
     blocks: list[tuple[str, dict[str, str]]] = []
     for raw in text.splitlines():
         key, equals, value = raw.partition("=")
-        key, value = key.strip(), value.split("#")[0].strip().strip("\"'")
+        key = key.strip()
+        value = value.split("#")[0].strip().strip("\"'")
         if not equals or key.startswith("#"):
             continue
         if key in members:

@@ -10,9 +10,18 @@ if TYPE_CHECKING:
     from typing import Any
 
 KNOWN = (
-    "Filesystem", "LVM", "LVM-activate", "VirtualDomain", "IPaddr", "IPaddr2", "drbd", "booth-site", "ping", "Dummy",
+    "Filesystem",
+    "LVM",
+    "LVM-activate",
+    "VirtualDomain",
+    "IPaddr",
+    "IPaddr2",
+    "drbd",
+    "booth-site",
+    "ping",
+    "Dummy",
     "MailTo",
-)  # fmt: skip
+)
 """Agents that mount nothing, or say where. Any other may bring any disk of the guests that are tied to it."""
 
 TRUE = ("true", "on", "yes", "y", "1")

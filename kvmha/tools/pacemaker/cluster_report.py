@@ -16,12 +16,12 @@ import lzma
 import re
 import tarfile
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import decode_user_text
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
@@ -37,13 +37,16 @@ UNPACK = "if it is a report, unpack it and give its folder"
 
 CONF = "corosync.conf"
 NAMES = ("cib.xml", "cib.xml.live", CONF)
-GZIP, BZIP2, XZ = b"\x1f\x8b", b"BZh", b"\xfd7zXZ"
-"""How compressed files begin."""
+# How compressed files begin.
+GZIP = b"\x1f\x8b"
+BZIP2 = b"BZh"
+XZ = b"\xfd7zXZ"
 OTHER_FORMATS = {b"\x28\xb5\x2f\xfd": "zstd", b"PK\x03\x04": "zip"}
 """None of the three tools makes these."""
 
-TAR, TAR_AT = b"ustar", 257
-"""What an archive has in its first header, and where (tar(5))."""
+# What an archive has in its first header, and where (tar(5)).
+TAR = b"ustar"
+TAR_AT = 257
 
 
 class SavedCluster(Record):

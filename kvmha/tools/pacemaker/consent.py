@@ -5,10 +5,11 @@ Whether a unit runs in a cluster at all is decided before Python starts, by is_i
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.power_agents import POWER_ON_ALERT
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Cib, Document
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus

@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
 NODE_FLAGS = (
-    "online", "standby", "standby_onfail", "maintenance", "pending", "unclean", "shutdown", "expected_up", "is_dc",
-)  # fmt: skip
+    "online",
+    "standby",
+    "standby_onfail",
+    "maintenance",
+    "pending",
+    "unclean",
+    "shutdown",
+    "expected_up",
+    "is_dc",
+)
 RESOURCE_FLAGS = ("active", "orphaned", "blocked", "failed", "failure_ignored")
 
 NEW_NAMES = {"orphaned": "removed"}

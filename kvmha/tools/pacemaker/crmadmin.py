@@ -23,7 +23,8 @@ PENDING = "S_PENDING"
 AT_WORK = ("S_POLICY_ENGINE", "S_TRANSITION_ENGINE")
 """The states in which it plans a transition, and carries it out."""
 
-POLL_S, ANSWER_TIMEOUT_S = 0.2, 2.0
+POLL_S = 0.2
+ANSWER_TIMEOUT_S = 2.0
 
 STATE_TIMEOUT_S = 10.0
 
@@ -55,12 +56,13 @@ def wait_until_idle(host: Host, *, timeout: float) -> bool:
     with contextlib.suppress(CommandError):
         node = _query(host, DC_ARGV, "node_name")
         host.sleep(max(due_at - host.now(), 0.0))
-        for _ in host.poll(timeout, POLL_S) if node else ():
-            began = host.now()
-            if (state := _query(host, status_argv(node), "state")) not in AT_WORK:
-                return state == IDLE
-            # A slow node keeps half of its time for the transition.
-            host.sleep(max(host.now() - began - POLL_S, 0.0))
+        if node:
+            for _ in host.poll(timeout, POLL_S):
+                began = host.now()
+                if (state := _query(host, status_argv(node), "state")) not in AT_WORK:
+                    return state == IDLE
+                # A slow node keeps half of its time for the transition.
+                host.sleep(max(host.now() - began - POLL_S, 0.0))
     return False
 
 

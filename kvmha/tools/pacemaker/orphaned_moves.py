@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from functools import partial
+from typing import TYPE_CHECKING
 
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
 from kvmha.tools.pacemaker.cib import move_constraint
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 

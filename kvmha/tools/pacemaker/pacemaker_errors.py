@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import CommandFailed, CommandMissing
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import CommandError
 

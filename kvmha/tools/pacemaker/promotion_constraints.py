@@ -206,7 +206,8 @@ def _nodes_to_stop_on(root: Element, primitives: set[str]) -> Iterator[str]:
             last = _last_operation(entry) if entry.get("id") in primitives else None
             if last is None:
                 continue
-            operation, rc = last.get("operation"), last.get("rc-code")
+            operation = last.get("operation")
+            rc = last.get("rc-code")
             if operation == "migrate_to" or (operation == "stop" and rc != "0"):
                 yield state.get("uname", "")
 
@@ -236,12 +237,13 @@ def _promoted_resources(root: Element, resource: str) -> Iterator[PromotedResour
         is_promotable = (
             clone.tag == "master" or _option_values(clone, "meta_attributes").get("promotable", "").lower() in TRUE
         )
-        for primitive in clone.iter("primitive") if is_promotable else ():
-            params = _option_values(primitive, "instance_attributes")
-            if params.get("drbd_resource") == resource:
-                yield PromotedResource(
-                    name=clone.get("id", ""), primitive=primitive.get("id", ""), role="Promoted", params=params
-                )
+        if is_promotable:
+            for primitive in clone.iter("primitive"):
+                params = _option_values(primitive, "instance_attributes")
+                if params.get("drbd_resource") == resource:
+                    yield PromotedResource(
+                        name=clone.get("id", ""), primitive=primitive.get("id", ""), role="Promoted", params=params
+                    )
 
 
 def _find_held(root: Element, resource: str) -> PromotedResource | None:

@@ -5,10 +5,11 @@ Each change aborts Pacemaker's transition, and a guest whose disk's Primary role
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

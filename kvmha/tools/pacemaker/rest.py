@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib, crm_simulate, crmadmin
 from kvmha.tools.pacemaker.cib import node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
-WAIT_S, LOOKS = 10.0, 3
-"""For so long a transition is waited for, and for so many in a row. Beside more, two seconds do not count."""
+# For so long a transition is waited for, and for so many in a row. Beside more, two seconds do not count.
+WAIT_S = 10.0
+LOOKS = 3
 
 
 def wait_briefly(host: Host) -> cib.Document | None:

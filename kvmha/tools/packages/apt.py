@@ -76,6 +76,13 @@ MANAGER = PackageManager(
     find_error=find_error,
     kernels=("linux-image-",),
     needs_reboot=(
-        "libc6", "systemd", "dbus", "libssl", "libgnutls30", "amd64-microcode", "intel-microcode", "firmware-",
+        "libc6",
+        "systemd",
+        "dbus",
+        "libssl",
+        "libgnutls30",
+        "amd64-microcode",
+        "intel-microcode",
+        "firmware-",
     ),
-)  # fmt: skip
+)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import importlib
 import sys
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandMissing
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import re
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
-APT, DNF = "unattended-upgrades", "dnf-automatic"
+APT = "unattended-upgrades"
+DNF = "dnf-automatic"
 
 PACKAGES = ("corosync", "pacemaker")
 

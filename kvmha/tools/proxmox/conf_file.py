@@ -29,7 +29,8 @@ class ConfFile:
         self._options: dict[str, dict[str, str]] = {}
         self.snapshots: list[str] = []
         self.left_out: list[str] = []
-        section, has_notes = "", False
+        section = ""
+        has_notes = False
         for number, line in enumerate(map(str.strip, decode_text(content).split("\n")), 1):
             if heading := re.fullmatch(r"\[([^\]]+)\]", line):
                 section = heading[1]
@@ -46,7 +47,8 @@ class ConfFile:
                 raise SourceError(f"line {number}: not a setting of Proxmox (expected key: value)")
         if not self._values:
             raise SourceError("has no settings (expected the configuration of a guest of Proxmox)")
-        self.left_out += ["its notes"] * has_notes
+        if has_notes:
+            self.left_out.append("its notes")
 
     def _add_section(self, name: str) -> None:
         if name.upper() == "PENDING":
@@ -78,7 +80,8 @@ class ConfFile:
 
     def take_options(self, key: str, first: str) -> dict[str, str]:
         """Return the options of a key; one without a name is ``first``. What is not removed from them is left out."""
-        options, text = self._options.setdefault(key, {}), self.take(key)
+        options = self._options.setdefault(key, {})
+        text = self.take(key)
         for part in filter(None, map(str.strip, text.split(","))):
             name, equals, value = part.partition("=")
             name, value = (name, value) if equals else (first, part)

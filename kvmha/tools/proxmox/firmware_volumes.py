@@ -6,11 +6,15 @@ import struct
 
 from kvmha.policy.foreign_machine import SourceError
 
-SMALL, LARGE = 0x20000, 0x84000
-"""Bytes of the variables of OVMF's builds of 2 and of 4 MiB; the volume may be larger."""
+# Bytes of the variables of OVMF's builds of 2 and of 4 MiB; the volume may be larger.
+SMALL = 0x20000
+LARGE = 0x84000
 
-HEADER, STORE_HEADER, SMALL_STORE, LARGE_STORE = 0x48, 0x1C, 0xE000, 0x40000
-"""The headers of the firmware volume and of its variables, and where these end (OvmfPkg/VarStore.fdf.inc)."""
+# The headers of the firmware volume and of its variables, and where these end (OvmfPkg/VarStore.fdf.inc).
+HEADER = 0x48
+STORE_HEADER = 0x1C
+SMALL_STORE = 0xE000
+LARGE_STORE = 0x40000
 
 TPM_MAGIC = b"nilmptws"
 """What a state in one file begins with; the first entry of its table is the lasting state (swtpm_nvstore_linear.h)."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.foreign_machine import Controller, PciAddress, PciBus
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
@@ -55,8 +56,9 @@ def list_buses(chipset: str, used: Collection[str], host_devices: Collection[int
         ]
     else:
         buses = [PciBus(name="pci.0", model="pci-root"), bus("pci.1", "pci.0", 0x1E), bus("pci.2", "pci.0", 0x1F)]
-        buses += [bus("pci.3", "pci.0", 5)] * ("pci.3" in used)
-    return (*buses, *[bus("pci.4", "pci.1", 0x1C)] * ("pci.4" in used))
+        if "pci.3" in used:
+            buses.append(bus("pci.3", "pci.0", 5))
+    return (*buses, *([bus("pci.4", "pci.1", 0x1C)] if "pci.4" in used else []))
 
 
 def list_usb_controllers(chipset: str) -> tuple[Controller, ...]:

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, ending_with_us
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_block, qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.qemu.qemu_block import BlockAccess
 
-INFO_TIMEOUT_S, CHANGE_TIMEOUT_S = 30.0, 900.0
+INFO_TIMEOUT_S = 30.0
+CHANGE_TIMEOUT_S = 900.0
 
 APPLY_TIMEOUT_S = 6 * 3600.0
 """Ceph rolls back each object of an image."""
@@ -51,7 +52,8 @@ class SnapshotImage:
 
     def __init__(self, host: Host, access: BlockAccess) -> None:
         is_qcow2 = access.options["driver"] == "qcow2"
-        self._host, self._access = host, access if is_qcow2 else access.replace(options=access.options["file"])
+        self._host = host
+        self._access = access if is_qcow2 else access.replace(options=access.options["file"])
 
     def query(self) -> ImageInfo:
         """Return what the image has."""

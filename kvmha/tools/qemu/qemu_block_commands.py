@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.qemu.qemu_img import PROGRAM
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.qemu.qemu_block import BlockAccess
 

@@ -119,8 +119,16 @@ def parse_data_ends(lines: Iterable[str]) -> tuple[int, int]:
 
 def measure_argv(image_format: str, *image: str) -> tuple[str, ...]:
     """Return the command that tells how much a copy of an image takes; all of a device counts."""
-    return (PROGRAM, "measure", "-U", *(("-f", image_format) if image_format else ()), "-O", "qcow2", "--output=json",
-            *image)  # fmt: skip
+    return (
+        PROGRAM,
+        "measure",
+        "-U",
+        *(("-f", image_format) if image_format else ()),
+        "-O",
+        "qcow2",
+        "--output=json",
+        *image,
+    )
 
 
 def parse_required(out: str) -> int:
@@ -167,7 +175,8 @@ def parse_chain(out: str) -> tuple[tuple[str, str], ...]:
 
     chain = []
     for image in json.loads(out):
-        path, image_format = image.get("full-backing-filename"), image.get("backing-filename-format")
+        path = image.get("full-backing-filename")
+        image_format = image.get("backing-filename-format")
         if not image.get("backing-filename"):
             break
         if not (path and image_format and path.startswith("/")):
@@ -220,7 +229,8 @@ def parse_header(head: bytes) -> str:
     """
     if head[:4] != MAGIC:
         return ""
-    offset, size = int.from_bytes(head[8:16], "big"), int.from_bytes(head[16:20], "big")
+    offset = int.from_bytes(head[8:16], "big")
+    size = int.from_bytes(head[16:20], "big")
     return head[offset : offset + size].decode("utf-8", "surrogateescape") if offset else ""
 
 
@@ -228,12 +238,14 @@ def parse_qed_header(head: bytes) -> str:
     """Return the same of a QED image (QEMU's docs/interop/qed_spec.txt)."""
     if head[:4] != b"QED\0" or not int.from_bytes(head[16:24], "little") & 1:
         return ""
-    offset, size = int.from_bytes(head[56:60], "little"), int.from_bytes(head[60:64], "little")
+    offset = int.from_bytes(head[56:60], "little")
+    size = int.from_bytes(head[60:64], "little")
     return head[offset : offset + size].decode("utf-8", "surrogateescape")
 
 
-BACKING_FORMAT, DATA_FILE = 0xE2792ACA, 0x44415441
-"""Extensions of a qcow2 header."""
+# Extensions of a qcow2 header.
+BACKING_FORMAT = 0xE2792ACA
+DATA_FILE = 0x44415441
 
 
 def parse_extension(head: bytes, wanted: int) -> str:
@@ -251,7 +263,8 @@ def parse_extension(head: bytes, wanted: int) -> str:
 
 def parse_table(head: bytes) -> tuple[int, int]:
     """Return where the first table of a qcow2 image begins and ends: all zeros while nothing was written."""
-    size, offset = int.from_bytes(head[36:40], "big"), int.from_bytes(head[40:48], "big")
+    size = int.from_bytes(head[36:40], "big")
+    offset = int.from_bytes(head[40:48], "big")
     return offset, offset + 8 * size
 
 

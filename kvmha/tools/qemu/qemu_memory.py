@@ -67,7 +67,8 @@ def guest_rss_kib(host: Host, pid: int) -> int | None:
 
 def parse_mapping_rss(text: str, size_kib: int) -> int | None:
     """Return Rss of the one mapping of a size (proc_pid_smaps(5)), both in KiB."""
-    sizes, is_it = [], False
+    sizes = []
+    is_it = False
     for line in text.splitlines():
         name, _, rest = line.partition(":")
         words = rest.split()

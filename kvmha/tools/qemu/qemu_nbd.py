@@ -11,12 +11,12 @@ import re
 import select
 import signal
 import tempfile
+from typing import TYPE_CHECKING
 
 from kvmha import COPY_MARK
 from kvmha.host import CommandError, ending_with_us
 from kvmha.tools.nbd import nbd_export
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 
 PROGRAM = "qemu-nbd"
 
-START_LIMIT, END_LIMIT = 60.0, 2.0
+START_LIMIT = 60.0
+END_LIMIT = 2.0
 
 STEP = 256 << 10
 """Bytes that are compared, and written if they differ."""

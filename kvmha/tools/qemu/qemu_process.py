@@ -14,12 +14,63 @@ STATUS_FOLDER = "/run/libvirt/qemu"
 DEFINITIONS_FOLDER = "/etc/libvirt/qemu"
 """Where it keeps the definitions of persistent domains (src/qemu/qemu_conf.c)."""
 
-NOT_QEMU = frozenset((
-    "sh", "dash", "bash", "zsh", "ksh", "mksh", "fish", "busybox", "python", "perl", "ruby", "env", "nice", "nohup",
-    "timeout", "xargs", "watch", "sudo", "su", "runuser", "ssh", "sshd", "screen", "tmux", "strace", "ltrace", "gdb",
-    "grep", "pgrep", "pkill", "ps", "rg", "sed", "awk", "gawk", "mawk", "find", "cat", "tail", "less", "more", "tee",
-    "vi", "vim.basic", "vim.tiny", "vim", "nano", "emacs", "virsh", "logger", "echo", "printf", "sleep",
-))  # fmt: skip
+NOT_QEMU = frozenset(
+    (
+        "sh",
+        "dash",
+        "bash",
+        "zsh",
+        "ksh",
+        "mksh",
+        "fish",
+        "busybox",
+        "python",
+        "perl",
+        "ruby",
+        "env",
+        "nice",
+        "nohup",
+        "timeout",
+        "xargs",
+        "watch",
+        "sudo",
+        "su",
+        "runuser",
+        "ssh",
+        "sshd",
+        "screen",
+        "tmux",
+        "strace",
+        "ltrace",
+        "gdb",
+        "grep",
+        "pgrep",
+        "pkill",
+        "ps",
+        "rg",
+        "sed",
+        "awk",
+        "gawk",
+        "mawk",
+        "find",
+        "cat",
+        "tail",
+        "less",
+        "more",
+        "tee",
+        "vi",
+        "vim.basic",
+        "vim.tiny",
+        "vim",
+        "nano",
+        "emacs",
+        "virsh",
+        "logger",
+        "echo",
+        "printf",
+        "sleep",
+    )
+)
 """Programs, without the digits of their version, that may be given a guest's arguments and are not its QEMU."""
 
 HEAD_BYTES = 4096
@@ -36,7 +87,8 @@ def parse_status(text: str) -> GuestState | None:
     if start < 0 or end < 0:
         return None
     element = text[start:end]
-    state, pid = _attribute(element, "state"), _attribute(element, "pid")
+    state = _attribute(element, "state")
+    pid = _attribute(element, "pid")
     if not state or not pid.isdigit():
         return None
     return GuestState(state=state, reason=_attribute(element, "reason"), pid=int(pid))

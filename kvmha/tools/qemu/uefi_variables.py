@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import struct
 import uuid
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.boot_choice import EfiLoader
@@ -20,9 +20,13 @@ AUTHENTICATED_STORE = uuid.UUID("aaf32c78-947b-439a-a180-2e144ec37792").bytes_le
 VARIABLE = struct.Struct("<HBxI28xII16s")
 """Its mark, state, attributes, sizes of name and value, and vendor (edk2's VariableFormat.h)."""
 
-MARK, ADDED, DELETED, LASTING = 0x55AA, 0x3F, 0x3C, 7
+MARK = 0x55AA
+ADDED = 0x3F
+DELETED = 0x3C
+LASTING = 7
 
-STORE, STORE_HEADER = 0x48, 0x1C
+STORE = 0x48
+STORE_HEADER = 0x1C
 
 ENTRY = 0x80
 """A number that no template has."""
@@ -33,7 +37,8 @@ def read_template(host: Host, *, is_secure: bool) -> bytes:
     paths = {name: f"{folder}/{name}" for folder in DESCRIPTORS for name in host.list_names(folder)}
     for name in sorted(name for name in paths if name.endswith(".json")):
         descriptor = json.loads(host.read(paths[name]) or "{}")
-        features, template = descriptor.get("features", ()), descriptor.get("mapping", {}).get("nvram-template", {})
+        features = descriptor.get("features", ())
+        template = descriptor.get("mapping", {}).get("nvram-template", {})
         is_for_pc = any(target.get("architecture") == "x86_64" for target in descriptor.get("targets", ()))
         fits = ("secure-boot" in features, "enrolled-keys" in features) == (is_secure, is_secure)
         if is_for_pc and fits and template.get("format") == "raw":
@@ -45,7 +50,8 @@ def with_boot_entry(variables: bytes, loader: EfiLoader) -> bytes:
     """Return the variables with this loader as all of the boot order. Raises ValueError."""
     if variables[STORE : STORE + 16] != AUTHENTICATED_STORE:
         raise ValueError("the template of OVMF's variables has an unknown format")
-    store, at = bytearray(variables), STORE + STORE_HEADER
+    store = bytearray(variables)
+    at = STORE + STORE_HEADER
     while at + VARIABLE.size <= len(store) and (header := VARIABLE.unpack_from(store, at))[0] == MARK:
         if store.startswith(_encode("BootOrder"), at + VARIABLE.size):
             store[at + 2] = DELETED

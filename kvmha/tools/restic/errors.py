@@ -8,7 +8,9 @@ from kvmha.tools.restic.answers import parse_message
 PROGRAM = "restic"
 
 # Exit codes, as restic's page on scripting has them: 10 to 12 are given by 0.17 and later.
-SOURCE_UNREADABLE, REPOSITORY_MISSING, LOCKED = 3, 10, 11
+SOURCE_UNREADABLE = 3
+REPOSITORY_MISSING = 10
+LOCKED = 11
 
 
 NOT_RESTORED = "ignoring error for "

@@ -8,11 +8,11 @@ import os
 import re
 import select
 import tempfile
+from typing import TYPE_CHECKING
 
 from kvmha.host import PATH, CommandTimeout
 from kvmha.tools.restic.errors import PROGRAM, RepositoryLockedError, ResticError, parse_error
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Mapping
     from typing import Any, TypeVar
@@ -70,12 +70,14 @@ class ResticRunner:
         is_read_only: bool = False,
     ) -> None:
         """One that ``is_read_only`` is another site's: it is never locked, and its locks are never removed."""
-        self._host, self.is_read_only = host, is_read_only
+        self._host = host
+        self.is_read_only = is_read_only
         self._no_lock_within = math.inf if is_read_only else 0.0
         """Seconds for which a lock was asked in vain; nobody waits as long again."""
         self._had_lock = False
         self._long_ids: dict[str, str] = {}
-        self.repository, self.password_file = repository, password_file
+        self.repository = repository
+        self.password_file = password_file
         self.can_lose_writes = repository.startswith("sftp:")
         """restic does not flush files there: a power cut of the server leaves the last ones empty."""
         self.deadline = math.inf
@@ -170,7 +172,8 @@ class ResticRunner:
             environment["RESTIC_FROM_PASSWORD_FILE"] = source.password_file
         argv = (*prefix, PROGRAM, "--cache-dir", self._cache, "--cleanup-cache", *words)
         timeout = min(timeout, max((source or self).deadline - self._host.now(), 0.0))
-        begun, refused_at = self._host.now(), math.inf
+        begun = self._host.now()
+        refused_at = math.inf
         deadline = begun + timeout
         with tempfile.NamedTemporaryFile(prefix="kvmha-restic-") as errors:
             log = "" if with_errors else errors.name

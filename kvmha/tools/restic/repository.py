@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 import select
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, CommandTimeout, ending_with_us
 from kvmha.tools.restic.answers import (
@@ -30,7 +31,6 @@ from kvmha.tools.restic.errors import (
 )
 from kvmha.tools.restic.process import EXIT_LIMIT, QUERY_LIMIT, WATCH_INTERVAL, ResticRunner, watch_nothing
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
     from typing import Any
@@ -125,12 +125,16 @@ class Restic(ResticRunner):
 
     def compare(self, old: str, new: str, *, watch: Callable[[], object] = watch_nothing) -> Differences:
         """Return what differs between two snapshots, but for folders."""
-        before, after, added, last = set[str](), set[str](), None, ""
+        before = set[str]()
+        after = set[str]()
+        added = None
+        last = ""
         words = ("--json", "--no-lock", "diff", old, new)
         try:
             for line in self._lines(*words, is_text=True, timeout=PRUNE_LIMIT, watch=watch):
                 message = parse_message(line)
-                path, modifier = message.get("path", "/"), message.get("modifier", "")
+                path = message.get("path", "/")
+                modifier = message.get("modifier", "")
                 if line.startswith(NOT_COMPARED):
                     raise RepositoryDamagedError(f"snapshot {old} or {new} cannot be read: {line}")
                 if message.get("message_type") == "statistics":
@@ -207,9 +211,13 @@ class Restic(ResticRunner):
         self._run(*words, source=source, timeout=DATA_LIMIT, watch=watch)
 
     def copy_snapshot(
-        self, source: Restic, snapshot: str, *, watch: Callable[[], object] = watch_nothing,
+        self,
+        source: Restic,
+        snapshot: str,
+        *,
+        watch: Callable[[], object] = watch_nothing,
         on_progress: Callable[[str], object] = lambda _text: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Copy one snapshot without a lock in its repository. restic copies nothing, and succeeds, if it is gone."""
         # By its whole id: another snapshot can be made to have the same short one.
         words = ("--no-lock", "copy", source._long_ids.get(snapshot, snapshot), *self._cache_options())
@@ -251,9 +259,15 @@ class Restic(ResticRunner):
         return self._back_up(("--stdin", "--stdin-filename", name), host, at, tags, ("env",), watch_nothing, name).id
 
     def _back_up(
-        self, words: Sequence[str], host: str, at: float, tags: Sequence[str], env: tuple[str, ...],
-        watch: Callable[[], object], given: str = "",
-    ) -> BackupResult:  # fmt: skip
+        self,
+        words: Sequence[str],
+        host: str,
+        at: float,
+        tags: Sequence[str],
+        env: tuple[str, ...],
+        watch: Callable[[], object],
+        given: str = "",
+    ) -> BackupResult:
         words = ("backup", "--host", host, "--time", format_time(at), *_repeat("--tag", tags), *words)
         # With its parent process ends restic too, which would otherwise store what it can still read.
         prefix = ("setpriv", "--pdeathsig", "KILL", *env, "TZ=UTC")
@@ -273,9 +287,14 @@ class Restic(ResticRunner):
         return BackupResult(id=summary["snapshot_id"][:ID_LENGTH], bytes_stored=stored)
 
     def restore(
-        self, snapshot: str, folder: str, *, only: Iterable[str] = (), without: Iterable[str] = (),
+        self,
+        snapshot: str,
+        folder: str,
+        *,
+        only: Iterable[str] = (),
+        without: Iterable[str] = (),
         watch: Callable[[], object] = watch_nothing,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Write the files of a snapshot to a folder: only these paths, or all but those. Each pack is fetched once.
 
         It holds a lock, so that nobody cleans up meanwhile, unless the repository is full or read-only.
@@ -304,14 +323,16 @@ class Restic(ResticRunner):
             return False
         try:
             self._run("list", "snapshots", timeout=timeout)
-            self._had_lock, self._no_lock_within = True, 0.0
+            self._had_lock = True
+            self._no_lock_within = 0.0
         except RepositoryLockedError:
             raise
         except (ResticError, CommandTimeout) as error:
             # A server may be slow because of that very run.
             if isinstance(error, CommandTimeout) and (holder := self._find_exclusive_lock()):
                 raise RepositoryLockedError(f"repository is already locked exclusively by {holder}") from None
-            self._had_lock, self._no_lock_within = False, timeout
+            self._had_lock = False
+            self._no_lock_within = timeout
         return self._had_lock
 
     def _find_exclusive_lock(self) -> str:
@@ -336,9 +357,17 @@ class Restic(ResticRunner):
         has_lock = has_lock and self.can_lock()
         options = () if has_lock else ("--no-lock",)
         argv = (
-            *ending_with_us(), *(over or ("unshare", "--mount", "--propagation", "slave", "--")),
-            PROGRAM, "--cache-dir", self._cache, *options, "mount", "--host", host, folder,
-        )  # fmt: skip
+            *ending_with_us(),
+            *(over or ("unshare", "--mount", "--propagation", "slave", "--")),
+            PROGRAM,
+            "--cache-dir",
+            self._cache,
+            *options,
+            "mount",
+            "--host",
+            host,
+            folder,
+        )
         pid, fd = self._host.start_streaming(*argv, env=self._with_keepalive(self._environment))
         try:
             self._wait_for_mount(fd)
@@ -351,7 +380,8 @@ class Restic(ResticRunner):
                 list(self._lines("unlock", timeout=EXIT_LIMIT) if has_lock else ())
 
     def _wait_for_mount(self, fd: int) -> None:
-        deadline, output = self._host.now() + QUERY_LIMIT, b""
+        deadline = self._host.now() + QUERY_LIMIT
+        output = b""
         poll = select.poll()
         poll.register(fd, select.POLLIN)
         while MOUNTED not in output:

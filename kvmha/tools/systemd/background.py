@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
@@ -25,10 +25,29 @@ LOGIN = re.compile(r":/(user\.slice/.*/session-[^/]+\.scope|system\.slice/sshd?\
 def enter_argv(pid: int) -> tuple[str, ...]:
     """Return the command that moves a process into the slice (org.freedesktop.systemd1(5), StartTransientUnit)."""
     return (
-        "busctl", "--quiet", "call", "org.freedesktop.systemd1", "/org/freedesktop/systemd1",
-        "org.freedesktop.systemd1.Manager", "StartTransientUnit", "ssa(sv)a(sa(sv))", f"kvmha-work-{pid}.scope", "fail",
-        "3", "PIDs", "au", "1", str(pid), "Slice", "s", SLICE, "CollectMode", "s", "inactive-or-failed", "0",
-    )  # fmt: skip
+        "busctl",
+        "--quiet",
+        "call",
+        "org.freedesktop.systemd1",
+        "/org/freedesktop/systemd1",
+        "org.freedesktop.systemd1.Manager",
+        "StartTransientUnit",
+        "ssa(sv)a(sa(sv))",
+        f"kvmha-work-{pid}.scope",
+        "fail",
+        "3",
+        "PIDs",
+        "au",
+        "1",
+        str(pid),
+        "Slice",
+        "s",
+        SLICE,
+        "CollectMode",
+        "s",
+        "inactive-or-failed",
+        "0",
+    )
 
 
 def yield_to_guests(host: Host) -> None:

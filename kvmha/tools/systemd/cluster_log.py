@@ -8,16 +8,24 @@ from __future__ import annotations
 
 import json
 import re
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-ARGV = ("journalctl", "--follow", "--lines=0", "--output=json", "--no-pager",
-        "--identifier=corosync", "--identifier=pacemaker-controld", "--identifier=pacemaker-fenced")  # fmt: skip
+ARGV = (
+    "journalctl",
+    "--follow",
+    "--lines=0",
+    "--output=json",
+    "--no-pager",
+    "--identifier=corosync",
+    "--identifier=pacemaker-controld",
+    "--identifier=pacemaker-fenced",
+)
 
 
 def since_argv(at: float, guests: Iterable[str] = ()) -> tuple[str, ...]:
@@ -51,10 +59,26 @@ def find_migrated(lines: Iterable[LogLine]) -> set[str]:
 
 
 DAEMONS = (
-    "corosync", "corosync-qdevice", "pacemakerd", "pacemaker-attrd", "pacemaker-based", "pacemaker-controld",
-    "pacemaker-execd", "pacemaker-fenced", "pacemaker-schedulerd", "pacemaker-remoted", "sbd", "libvirtd", "virtqemud",
-    "virtlogd", "virtlockd", "virtnetworkd", "virtproxyd", "virtstoraged", "kvmha",
-)  # fmt: skip
+    "corosync",
+    "corosync-qdevice",
+    "pacemakerd",
+    "pacemaker-attrd",
+    "pacemaker-based",
+    "pacemaker-controld",
+    "pacemaker-execd",
+    "pacemaker-fenced",
+    "pacemaker-schedulerd",
+    "pacemaker-remoted",
+    "sbd",
+    "libvirtd",
+    "virtqemud",
+    "virtlogd",
+    "virtlockd",
+    "virtnetworkd",
+    "virtproxyd",
+    "virtstoraged",
+    "kvmha",
+)
 """By which names the daemons of a cluster node write to the journal, and the commands of kvmha."""
 
 UNITS = ("corosync", "pacemaker", "sbd", "libvirtd", "virtqemud", "kvmha-exporter", "kvmha-double-run")
@@ -80,16 +104,31 @@ def all_argv(at: float) -> tuple[str, ...]:
     matches = [word for matches in alternatives for word in ("+", *matches)][1:]
     return (
         # Without --all a message of more than 4096 bytes is null.
-        "journalctl", f"--since=@{at:.3f}", f"--lines={MAX_LINES}", "--output=json", "--all", "--no-pager",
-        f"--output-fields={','.join(fields)}", *matches,
-    )  # fmt: skip
+        "journalctl",
+        f"--since=@{at:.3f}",
+        f"--lines={MAX_LINES}",
+        "--output=json",
+        "--all",
+        "--no-pager",
+        f"--output-fields={','.join(fields)}",
+        *matches,
+    )
 
 
-LOST, DECIDED, FENCING_ASKED, FENCING_CONFIRMED, START_ASKED, STARTED, AGENT_STARTED = (
-    "lost", "decided", "fencing asked", "fencing confirmed", "start asked", "started", "agent done",
-)  # fmt: skip
-FENCING_FAILED, OPERATION_FAILED, RESULT, RETURNED = "fencing failed", "operation failed", "result", "returned"
-QUORUM_LOST, QUORUM_BACK, STOP_ASKED = "quorum lost", "quorum back", "stop asked"
+LOST = "lost"
+DECIDED = "decided"
+FENCING_ASKED = "fencing asked"
+FENCING_CONFIRMED = "fencing confirmed"
+START_ASKED = "start asked"
+STARTED = "started"
+AGENT_STARTED = "agent done"
+FENCING_FAILED = "fencing failed"
+OPERATION_FAILED = "operation failed"
+RESULT = "result"
+RETURNED = "returned"
+QUORUM_LOST = "quorum lost"
+QUORUM_BACK = "quorum back"
+STOP_ASKED = "stop asked"
 
 
 class LogLine(Record):
@@ -190,14 +229,16 @@ def parse_line(line: str) -> LogLine | None:
         return None
     priority = str(fields.get("PRIORITY", ""))
     return LogLine(
-        at=at, by=str(fields.get("SYSLOG_IDENTIFIER", "")), text=message,
+        at=at,
+        by=str(fields.get("SYSLOG_IDENTIFIER", "")),
+        text=message,
         priority=int(priority) if priority.isdecimal() else None,
         fields={
             name.removeprefix(system_log.PREFIX): tuple(value) if isinstance(value, list) else str(value)
             for name, value in fields.items()
             if name.startswith(system_log.PREFIX)
         },
-    )  # fmt: skip
+    )
 
 
 def parse_event(line: str) -> ClusterEvent | None:

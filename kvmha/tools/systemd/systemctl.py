@@ -15,9 +15,16 @@ NO_SUCH_UNIT = 5
 
 # systemd.time(7), as `systemctl show` writes spans.
 _SECONDS = {
-    "us": 1e-6, "ms": 1e-3, "s": 1.0, "min": 60.0, "h": 3600.0, "d": 86400.0, "w": 604800.0,
-    "month": 2629800.0, "y": 31557600.0,
-}  # fmt: skip
+    "us": 1e-6,
+    "ms": 1e-3,
+    "s": 1.0,
+    "min": 60.0,
+    "h": 3600.0,
+    "d": 86400.0,
+    "w": 604800.0,
+    "month": 2629800.0,
+    "y": 31557600.0,
+}
 
 
 def show_argv(*units: str) -> tuple[str, ...]:

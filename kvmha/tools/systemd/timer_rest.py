@@ -8,14 +8,15 @@ and while has-work sees the same. So a change during the run ends the rest too.
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
 FOLDER = "/run/kvmha"
 
-BACKUP, SNAPSHOT = "backup", "snapshot"
+BACKUP = "backup"
+SNAPSHOT = "snapshot"
 
 LONGEST_S = 3600
 """Seconds of a rest at most, for what has-work does not see, such as a program that was installed."""
@@ -25,7 +26,9 @@ class TimerRest:
     """The rest that may follow a run of a timer; made before that run reads anything."""
 
     def __init__(self, host: Host, timer: str) -> None:
-        self._host, self._timer, self.began_at = host, timer, host.wall_clock()
+        self._host = host
+        self._timer = timer
+        self.began_at = host.wall_clock()
         self._seen = self._read_seen()
 
     @property
@@ -35,7 +38,8 @@ class TimerRest:
 
     def last_until(self, due_at: float) -> None:
         """Have the timer rest until that time of the wall clock. A failure only costs the next start."""
-        path, until = f"{FOLDER}/{self._timer}.rest", min(due_at, self.began_at + LONGEST_S)
+        path = f"{FOLDER}/{self._timer}.rest"
+        until = min(due_at, self.began_at + LONGEST_S)
         with contextlib.suppress(OSError):
             self._host.write(path, f"{int(self.began_at)} {int(until)}\n{self._seen}")
             if self._read_seen() != self._seen:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 from urllib.parse import unquote
 from xml.etree import ElementTree
 
@@ -26,41 +27,58 @@ from kvmha.policy.foreign_machine import (
 from kvmha.record import Record
 from kvmha.tools.vmware import virtualbox, vmx
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from xml.etree.ElementTree import Element
 
 ENCODING = r"""<\?xml[^>]*encoding\s*=\s*["']([\w-]+)"""
 
-PROCESSOR, MEMORY, IDE, SCSI, CARD, DISK, OTHER_STORAGE, SERIAL, VIDEO = (
-    "3",
-    "4",
-    "5",
-    "6",
-    "10",
-    "17",
-    "20",
-    "21",
-    "24",
-)
-CD_DRIVES, LOGICAL_DISK = ("15", "16"), "31"
-"""The values of ResourceType (CIM_ResourceAllocationSettingData)."""
+PROCESSOR = "3"
+MEMORY = "4"
+IDE = "5"
+SCSI = "6"
+CARD = "10"
+DISK = "17"
+OTHER_STORAGE = "20"
+SERIAL = "21"
+VIDEO = "24"
+# The values of ResourceType (CIM_ResourceAllocationSettingData).
+CD_DRIVES = ("15", "16")
+LOGICAL_DISK = "31"
 
 SCSI_MODELS = {"virtualscsi": "pvscsi", "lsilogicsas": "lsisas1068"}
 
 UNITS = {"byte": 0, "bytes": 0, "kb": 10, "kilobytes": 10, "mb": 20, "megabytes": 20, "gb": 30, "gigabytes": 30}
 
 READ_SECTIONS = (
-    "Info", "Name", "References", "DiskSection", "NetworkSection", "VirtualSystem", "VirtualSystemCollection",
-    "OperatingSystemSection", "VirtualHardwareSection", "DeploymentOptionSection", "Strings", "Machine",
-    "BootOrderSection", "BootDeviceSection", "ProductSection",
-)  # fmt: skip
+    "Info",
+    "Name",
+    "References",
+    "DiskSection",
+    "NetworkSection",
+    "VirtualSystem",
+    "VirtualSystemCollection",
+    "OperatingSystemSection",
+    "VirtualHardwareSection",
+    "DeploymentOptionSection",
+    "Strings",
+    "Machine",
+    "BootOrderSection",
+    "BootDeviceSection",
+    "ProductSection",
+)
 
 SYSTEMS = {
-    "2": "macOS", "29": "Solaris", "81": "Solaris", "41": "BSD", "42": "FreeBSD", "78": "FreeBSD", "43": "NetBSD",
-    "65": "OpenBSD", **dict.fromkeys(map(str, (67, *range(69, 78), 103, 105)), "Windows"),
-}  # fmt: skip
+    "2": "macOS",
+    "29": "Solaris",
+    "81": "Solaris",
+    "41": "BSD",
+    "42": "FreeBSD",
+    "78": "FreeBSD",
+    "43": "NetBSD",
+    "65": "OpenBSD",
+    **dict.fromkeys(map(str, (67, *range(69, 78), 103, 105)), "Windows"),
+}
 """By the id of an OperatingSystemSection (CIM_OperatingSystem's OSType), for one that has no words."""
 
 FIRST_CARD = 7
@@ -91,22 +109,29 @@ def parse(content: bytes, default_name: str) -> Package:
     systems = list(envelope.iter("VirtualSystem"))
     if len(systems) != 1:
         raise SourceError(f"VirtualSystem: {len(systems)} machines (expected one: export each by itself)")
-    (system,), files = systems, _read_files(envelope)
+    (system,) = systems
+    files = _read_files(envelope)
     hardware = system.find("VirtualHardwareSection")
     if hardware is None:
         raise SourceError("VirtualHardwareSection: missing (expected one)")
     names = [
-        name.strip() for each in system.findall("OperatingSystemSection")
-        for name in (each.get("osType"), each.findtext("OSType"), each.findtext("Description"),
-                     SYSTEMS.get(each.get("id", "")))
+        name.strip()
+        for each in system.findall("OperatingSystemSection")
+        for name in (
+            each.get("osType"),
+            each.findtext("OSType"),
+            each.findtext("Description"),
+            SYSTEMS.get(each.get("id", "")),
+        )
         if name and name.strip()
-    ]  # fmt: skip
+    ]
     machine = Machine(
-        name=system.findtext("Name", "").strip() or system.get("id") or default_name, memory_mib=0,
+        name=system.findtext("Name", "").strip() or system.get("id") or default_name,
+        memory_mib=0,
         system=min(names, key=lambda name: re.match("other(?!.*linux)", name, re.I) is not None, default=""),
         is_windows=re.search(r"\bwin", " ".join(names), re.I) is not None,
         changed=("chipset, processor model and screen: those of QEMU",),
-    )  # fmt: skip
+    )
     machine, items = _choose_items(envelope, hardware, machine)
     settings = {**_read_settings(system), **_read_settings(hardware)}
 
@@ -120,13 +145,16 @@ def parse(content: bytes, default_name: str) -> Package:
     parts = [*envelope, *envelope.findall("VirtualSystemCollection/*"), *system]
     sections = [part.tag for part in parts if part.tag not in (*READ_SECTIONS, "Config", "ExtraConfig")]
     if properties := [each.get("key", "") for each in envelope.iterfind(".//ProductSection/Property")]:
-        listed = ", ".join(properties[:8]) + f" and {len(properties) - 8} more" * (len(properties) > 8)
+        listed = ", ".join(properties[:8]) + (f" and {len(properties) - 8} more" if len(properties) > 8 else "")
         sections.append(f"the vApp's properties {listed} (an appliance may take its address and password from them)")
-    sections += ["a further VirtualHardwareSection"] * (len(system.findall("VirtualHardwareSection")) > 1)
+    if len(system.findall("VirtualHardwareSection")) > 1:
+        sections.append("a further VirtualHardwareSection")
     used = {drive.volume for drive in machine.drives}
     sections += [f"the file {file.name}" for file in files.values() if file.name not in used]
     rest = [*settings, *reader.unread]
-    machine = machine.with_notes(left_out=[*dict.fromkeys(sections), *[f"settings: {', '.join(rest)}"] * bool(rest)])
+    machine = machine.with_notes(
+        left_out=[*dict.fromkeys(sections), *([f"settings: {', '.join(rest)}"] if rest else [])]
+    )
     return Package(machine=machine, files={file.name: file for file in files.values()})
 
 
@@ -177,7 +205,8 @@ def _parse_tree(content: bytes) -> Element:
 def _read_files(envelope: Element) -> dict[str, PackageFile]:
     files = {}
     for file in envelope.findall("References/File"):
-        name, compression = unquote(file.get("href", "")), file.get("compression", "identity")
+        name = unquote(file.get("href", ""))
+        compression = file.get("compression", "identity")
         if file.get("chunkSize"):
             raise SourceError(f"{name}: is in chunks (export it without --chunkSize)")
         if compression not in ("identity", "", "gzip"):
@@ -199,7 +228,8 @@ def _choose_configuration(envelope: Element) -> list[str]:
 
 def _read_properties(envelope: Element) -> dict[str, str]:
     """Return the values of the vApp's properties, by the words that stand for them: ${key}."""
-    values, chosen = {}, set(_choose_configuration(envelope))
+    values = {}
+    chosen = set(_choose_configuration(envelope))
     for section in envelope.iter("ProductSection"):
         for each in section.iter("Property"):
             own = [value for value in each.findall("Value") if chosen & set(value.get("configuration", "").split())]
@@ -211,7 +241,8 @@ def _read_properties(envelope: Element) -> dict[str, str]:
 
 def _choose_items(envelope: Element, hardware: Element, machine: Machine) -> tuple[Machine, list[Element]]:
     """Return the devices of the default configuration; a later item adds to an earlier one of its InstanceID."""
-    offered, chosen = envelope.findall("DeploymentOptionSection/Configuration"), _choose_configuration(envelope)
+    offered = envelope.findall("DeploymentOptionSection/Configuration")
+    chosen = _choose_configuration(envelope)
     items: dict[str, Element] = {}
     for number, item in enumerate(part for part in hardware if part.tag.endswith("Item")):
         wanted = item.get("configuration", "").split()
@@ -221,8 +252,11 @@ def _choose_items(envelope: Element, hardware: Element, machine: Machine) -> tup
         if key in items and not wanted:
             key = f"#{number}"
         items.setdefault(key, ElementTree.Element("Item"))[:0] = list(item)
-    others = [f"the configuration {each.get('id')} ({chosen[0]} is taken)" for each in offered
-              if each.get("id", "") not in chosen]  # fmt: skip
+    others = [
+        f"the configuration {each.get('id')} ({chosen[0]} is taken)"
+        for each in offered
+        if each.get("id", "") not in chosen
+    ]
     return machine.with_notes(left_out=others), list(items.values())
 
 
@@ -241,9 +275,10 @@ def _parse_bytes(key: str, quantity: str, units: str) -> int:
 def _number_cards(items: list[Element]) -> list[int]:
     """Return VMware's number of each card, as far as their names or addresses tell; the items may be in any order."""
     for field, pattern, first in (
-        ("ElementName", "ethernet([0-9]{1,2})", 0), ("AddressOnParent", "([0-9]{1,2})", FIRST_CARD),
+        ("ElementName", "ethernet([0-9]{1,2})", 0),
+        ("AddressOnParent", "([0-9]{1,2})", FIRST_CARD),
         ("ElementName", "(?:network adapter|ethernet) ([0-9]{1,2})", 1),
-    ):  # fmt: skip
+    ):
         matches = [re.fullmatch(pattern, _text(item, field), re.I) for item in items]
         numbers = [int(match[1]) - first for match in matches if match and int(match[1]) >= first]
         if len(set(numbers)) == len(items):
@@ -255,7 +290,9 @@ class _Items:
     """Reads the devices of a machine."""
 
     def __init__(self, envelope: Element, files: Mapping[str, PackageFile], items: list[Element], machine: Machine):
-        self._files, self._items, self._machine = files, items, machine
+        self._files = files
+        self._items = items
+        self._machine = machine
         self._disks = {disk.get("diskId", ""): disk for disk in envelope.findall("DiskSection/Disk")}
         self._parents: dict[str, tuple[str, int]] = {}
         self._drives: list[Drive] = []
@@ -282,9 +319,12 @@ class _Items:
         self._machine = self._machine.with_notes(left_out=names)
 
     def _read_item(self, item: Element, take: Callable[[str], str]) -> None:
-        kind, model, machine = _text(item, "ResourceType"), _text(item, "ResourceSubType").lower(), self._machine
+        kind = _text(item, "ResourceType")
+        model = _text(item, "ResourceSubType").lower()
+        machine = self._machine
         name = _text(item, "ElementName") or _text(item, "Caption") or f"ResourceType {kind}"
-        settings, quantity = _read_settings(item), _text(item, "VirtualQuantity")
+        settings = _read_settings(item)
+        quantity = _text(item, "VirtualQuantity")
         slot = settings.pop("slotInfo.pciSlotNumber", "")
         if "vtpm" in model:
             raise SourceError(f"{name}: a vTPM: {vmx.NO_VTPM}")
@@ -302,16 +342,18 @@ class _Items:
             key = self.keys[_text(item, "InstanceID")] = f"ethernet{self._card_numbers[item]}"
             slot = take(f"{key}.pciSlotNumber") or slot or "0"
             card = Card(
-                key=key, model=model or "e1000",
+                key=key,
+                model=model or "e1000",
                 mac=parse_mac(name, _text(item, "Address")),
-                network=_text(item, "Connection"), slot_number=max(parse_number(name, slot, -1, 8191), 0),
+                network=_text(item, "Connection"),
+                slot_number=max(parse_number(name, slot, -1, 8191), 0),
                 is_down=not parse_boolean(name, _text(item, "AutomaticAllocation") or "true"),
-            )  # fmt: skip
+            )
             self._machine = machine.replace(cards=(*machine.cards, card))
         elif kind == SERIAL and len(machine.serial_ports) < 4:
             self._machine = machine.replace(serial_ports=(*machine.serial_ports, len(machine.serial_ports)))
         else:
-            self._leave_out(*[f"{name} (a device)"] * (kind != VIDEO))
+            self._leave_out(*([f"{name} (a device)"] if kind != VIDEO else []))
             return
         limits = [limit for limit in LIMITS if _text(item, limit) not in ("", "0", "-1")]
         self.unread += [f"{key} of {name}" for key in (*settings, *limits)]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.foreign_machine import (
     ANY_DISK,
@@ -16,7 +17,6 @@ from kvmha.policy.foreign_machine import (
     with_uefi,
 )
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from xml.etree.ElementTree import Element
@@ -53,7 +53,7 @@ def read(section: Element, machine: Machine, disk_keys: Mapping[str, str]) -> Ma
     if not machine.boot_reason:
         machine = _read_boot_order(section, machine, disk_keys)
     rest = dict.fromkeys(each.tag for each in hardware if each.tag not in READ and (len(each) or each.attrib))
-    return machine.with_notes(left_out=[f"VirtualBox's settings: {', '.join(rest)}"] * bool(rest))
+    return machine.with_notes(left_out=[f"VirtualBox's settings: {', '.join(rest)}"] if rest else [])
 
 
 def _read_cards(hardware: Element, machine: Machine) -> Machine:
@@ -67,7 +67,8 @@ def _read_cards(hardware: Element, machine: Machine) -> Machine:
         return machine.with_notes(left_out=["VirtualBox's adapters (they are not those of the descriptor's items)"])
     slots = list(PCI_SLOTS)
     if 0 in adapters and adapters[0].get("type") == "82545EM":
-        slots[slots.index(SLOT_OF_82545EM)], slots[0] = slots[0], SLOT_OF_82545EM
+        slots[slots.index(SLOT_OF_82545EM)] = slots[0]
+        slots[0] = SLOT_OF_82545EM
     pairs = list(zip(machine.cards, sorted(adapters)))
     cards = []
     for card, number in pairs:
@@ -87,7 +88,8 @@ def _name_network(adapter: Element) -> str:
 
 
 def _read_card(adapter: Element, card: Card) -> Card:
-    kind, digits = adapter.get("type", "").lower(), adapter.get("MACAddress", "").replace(":", "")
+    kind = adapter.get("type", "").lower()
+    digits = adapter.get("MACAddress", "").replace(":", "")
     model = "virtio" if kind == "virtio" else {"am79": "pcnet32", "8254": "e1000"}.get(kind[:4], card.model)
     mac = parse_mac(card.key, ":".join(re.findall("..?", digits)))
     return card.replace(model=model, mac=card.mac or mac, is_down=card.is_down or adapter.get("cable") == "false")

@@ -13,7 +13,9 @@ from kvmha.tools.vmware.vmdk_header import MAGIC as MAGIC
 from kvmha.tools.vmware.vmdk_header import SECTOR
 from kvmha.tools.vmware.vmx import ENCODING
 
-FLAT, SPARSE, ZERO = "FLAT", "SPARSE", "ZERO"
+FLAT = "FLAT"
+SPARSE = "SPARSE"
+ZERO = "ZERO"
 
 NO_SNAPSHOT = "has snapshots, or is a linked clone (delete all snapshots in VMware, or make a full clone)"
 
@@ -53,7 +55,8 @@ def find_directory_end(head: bytes) -> int:
 
 def parse_descriptor(content: bytes) -> tuple[Extent, ...]:
     """Return the extents that a descriptor names. Raises SourceError."""
-    text, extents = decode_text(content, ENCODING), []
+    text = decode_text(content, ENCODING)
+    extents = []
     _refuse_dependence(text)
     for line in map(str.strip, text.split("\n")):
         if not re.match(r"(RW|RDONLY|NOACCESS)\s", line):
@@ -64,7 +67,8 @@ def parse_descriptor(content: bytes) -> tuple[Extent, ...]:
             raise SourceError(REFUSED[kind])
         if match is None or kind not in (FLAT, SPARSE, ZERO) or (kind != ZERO and not match[3]):
             raise SourceError(f"unknown extent: {line[:120]} (expected one that is FLAT, VMFS, SPARSE or ZERO)")
-        size, offset = int(match[1]) * SECTOR, int(match[4] or 0) * SECTOR
+        size = int(match[1]) * SECTOR
+        offset = int(match[4] or 0) * SECTOR
         extents.append(Extent(kind=kind, size=size, name=match[3] or "", offset=offset))
     if not sum(extent.size for extent in extents):
         raise SourceError("is not a VMDK (expected a descriptor with extents, or a sparse disk)")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.foreign_machine import (
     ANY_DISK,
@@ -23,7 +24,6 @@ from kvmha.policy.foreign_machine import (
     with_uefi,
 )
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -56,7 +56,8 @@ class _Keys:
             pair = re.fullmatch(r'([^\s="]+)\s*=\s*(?:"([^"]*)"|([^\s"#]*))\s*(#.*)?', line)
             if pair is None:
                 raise SourceError(f'line {number}: not a setting of VMware (expected key = "value")')
-            key, value = pair[1].lower(), pair[2] or pair[3] or ""
+            key = pair[1].lower()
+            value = pair[2] or pair[3] or ""
             value = re.sub(r"\|([0-7][0-9A-Fa-f])", lambda escape: chr(int(escape[1], 16)), value)
             if self.values.setdefault(key, value) != value:
                 raise SourceError(f"line {number}: {pair[1]}: given twice, with two values (expected once)")
@@ -106,9 +107,11 @@ def parse(content: bytes, default_name: str) -> Machine:
         raise not_valid("guestOS", system, "a system for x86")
     vcpus = parse_number("numvcpus", keys.take("numvcpus", "1"), 1, MOST_VCPUS)
     machine = Machine(
-        name=keys.take("displayName", default_name), is_windows=system.startswith(("win", "longhorn")), system=system,
+        name=keys.take("displayName", default_name),
+        is_windows=system.startswith(("win", "longhorn")),
+        system=system,
         memory_mib=parse_number("memSize", keys.take("memSize", "32"), 4, MOST_MEMORY_MIB),
-    )  # fmt: skip
+    )
     machine = with_processors(machine, vcpus, "cpuid.coresPerSocket", keys.take("cpuid.coresPerSocket", "1"))
     machine = read_firmware(machine, keys.take, default="VMware's default")
     machine = _read_drives(keys, _read_uuid(keys, machine, version)).replace(cards=_read_cards(keys))
@@ -144,14 +147,18 @@ def read_boot_order(machine: Machine, take: Callable[[str], str]) -> Machine:
     )
     cards = [card.key for card in machine.cards]
     kinds = {
-        "hdd": [*disks, ANY_DISK], "cdrom": [drive.key for drive in machine.drives if drive.is_cdrom],
-        "ethernet": cards, "net": cards,
-    }  # fmt: skip
+        "hdd": [*disks, ANY_DISK],
+        "cdrom": [drive.key for drive in machine.drives if drive.is_cdrom],
+        "ethernet": cards,
+        "net": cards,
+    }
     words = ["net"] if classes == ["allow:net"] and not order else order
     keys = [key for word in (*words, "hdd") for key in kinds.get(word, [word])]
     machine = with_boot_order(machine, keys).replace(boot_reason=AS_THE_SOURCE_SAYS if words or disks else "")
     unknown = [f"{key} in the boot order" for key in disks if key not in machine.boot_order]
-    return machine.with_notes(left_out=unknown + ["bios.bootDeviceClasses"] * (bool(classes) and words is order))
+    return machine.with_notes(
+        left_out=unknown + (["bios.bootDeviceClasses"] if bool(classes) and words is order else [])
+    )
 
 
 def order_cards(machine: Machine, take: Callable[[str], str]) -> Machine:
@@ -164,7 +171,9 @@ def order_cards(machine: Machine, take: Callable[[str], str]) -> Machine:
 
     def locate(slot: int, depth: int = 0) -> tuple[int, ...]:
         """Return device and function of each step from the root. A slot is FFF.BBBBB.DDDDD (VMware's KB 2047927)."""
-        function, bus, device = slot >> 10, (slot >> 5) & 31, slot & 31
+        function = slot >> 10
+        bus = (slot >> 5) & 31
+        device = slot & 31
         if not bus or depth > len(bridges):
             return device, function
         return (*locate(bridges.get(bus - 1, (FIRST_BRIDGE + bus - 1) & 31), depth + 1)[:-1], function, device, 0)
@@ -193,7 +202,9 @@ def _read_uuid(keys: _Keys, machine: Machine, version: int) -> Machine:
 
 
 def _read_drives(keys: _Keys, machine: Machine) -> Machine:
-    drives, controllers, left_out = [], [], []
+    drives = []
+    controllers = []
+    left_out = []
     for bus in BUSES:
         present = keys.take_present(f"{bus}[0-9]")
         for device in present:
@@ -204,12 +215,14 @@ def _read_drives(keys: _Keys, machine: Machine) -> Machine:
                 model = keys.take(f"{device}.virtualDev", "buslogic").lower()
                 controllers.append(Controller(kind=bus, index=int(device[-1]), model=model))
         for key in keys.take_present(f"{bus}[0-9]:[0-9]{{1,3}}"):
-            kind, name = keys.take(f"{key}.deviceType", "disk").lower(), keys.take(f"{key}.fileName")
+            kind = keys.take(f"{key}.deviceType", "disk").lower()
+            name = keys.take(f"{key}.fileName")
             index, unit = map(int, key.removeprefix(bus).split(":"))
             drive = Drive(key=key, bus=bus, place=(index, 0, 0, unit))
             if "cdrom" in kind:
                 drives.append(drive.replace(is_cdrom=True))
-                left_out += [f"{name} in {key} (the drive is empty)"] * (name.lower() not in EMPTY_DRIVES)
+                if name.lower() not in EMPTY_DRIVES:
+                    left_out.append(f"{name} in {key} (the drive is empty)")
                 keys.take_device(key)
             elif kind == "scsi-passthru":
                 left_out.append(f"{key} (a device of that host)")
@@ -228,29 +241,35 @@ def _read_drives(keys: _Keys, machine: Machine) -> Machine:
 def _read_cards(keys: _Keys) -> tuple[Card, ...]:
     cards = []
     for key in keys.take_present("ethernet[0-9]{1,2}"):
-        fixed, generated = keys.take(f"{key}.address"), keys.take(f"{key}.generatedAddress")
+        fixed = keys.take(f"{key}.address")
+        generated = keys.take(f"{key}.generatedAddress")
         is_static = keys.take(f"{key}.addressType").lower() == "static"
         keys.take(f"{key}.generatedAddressOffset")
         names = (keys.take(f"{key}.{name}") for name in ("networkName", "dvs.portgroupId", "vnet", "connectionType"))
         slot = parse_number(f"{key}.pciSlotNumber", keys.take(f"{key}.pciSlotNumber", "0"), -1, 8191)
-        cards.append(Card(
-            key=key, model=keys.take(f"{key}.virtualDev", "vlance").lower(),
-            mac=parse_mac(key, (fixed if is_static else generated) or fixed or generated),
-            network=next(filter(None, list(names)), "bridged"), slot_number=max(slot, 0),
-            is_down=not keys.take_switch(f"{key}.startConnected", default=True),
-        ))  # fmt: skip
+        cards.append(
+            Card(
+                key=key,
+                model=keys.take(f"{key}.virtualDev", "vlance").lower(),
+                mac=parse_mac(key, (fixed if is_static else generated) or fixed or generated),
+                network=next(filter(None, list(names)), "bridged"),
+                slot_number=max(slot, 0),
+                is_down=not keys.take_switch(f"{key}.startConnected", default=True),
+            )
+        )
     return tuple(cards)
 
 
 def _read_other_devices(keys: _Keys, machine: Machine) -> Machine:
-    ports, replaced = keys.take_present("serial[0-3]"), keys.take_present("pcibridge[0-9:]+|svga|hpet0")
+    ports = keys.take_present("serial[0-3]")
+    replaced = keys.take_present("pcibridge[0-9:]+|svga|hpet0")
     others = keys.take_present(r"[\w:]+")
     for device in (*ports, *replaced, *others):
         keys.take_device(device)
     for key in OF_THE_FORMAT:
         keys.take(key)
     left_out = [f"the host's end of {port}" for port in ports]
-    left_out += [f"{name} (a device{' of that host' * name.startswith('pcipassthru')})" for name in others]
+    left_out += [f"{name} (a device{' of that host' if name.startswith('pcipassthru') else ''})" for name in others]
     rest = keys.list_rest()
     left_out += [f"settings: {', '.join(rest)}"] if rest else []
     return machine.replace(serial_ports=tuple(int(port[-1]) for port in ports)).with_notes(

@@ -35,7 +35,8 @@ class Capture:
 @contextlib.contextmanager
 def capture_migration(pair, target, pattern):
     """Listen at the target's port of the bridge for as long as the context lasts."""
-    capture, port = Capture(), network.ports(pair.plan.node(target))[0]
+    capture = Capture()
+    port = network.ports(pair.plan.node(target))[0]
     pid, fd = pair.host.start_streaming(*in_network(pair, COUNT, port, pattern))
     try:
         with os.fdopen(fd) as output:

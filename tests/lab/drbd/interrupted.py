@@ -51,7 +51,8 @@ class SteppedCommand:
     """One run of a command. ``seen`` has the steps after which it does not stand still, and gets the others."""
 
     def __init__(self, pair, node, words, seen):
-        self.seen, self.lines = seen, []
+        self.seen = seen
+        self.lines = []
         argv = ("timeout", "1500", "/usr/bin/python3", "-c", RUNNER, json.dumps(sorted(seen)), *words)
         self.process = subprocess.Popen(
             pair.lab.enter_argv(node, *argv), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,

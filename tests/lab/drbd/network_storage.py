@@ -6,8 +6,9 @@ import contextlib
 
 from tests.lab.node_packages import unpack_packages
 
-SHARED, SINGLE = "iqn.2026-01.lab:shared", "iqn.2026-01.lab:single"
-"""Targets: one below multipath, as /dev/mapper/shared, and one that is used as it is, as /dev/single."""
+# Targets: one below multipath, as /dev/mapper/shared, and one that is used as it is, as /dev/single.
+SHARED = "iqn.2026-01.lab:shared"
+SINGLE = "iqn.2026-01.lab:single"
 
 SERVE = f"""\
 set -e

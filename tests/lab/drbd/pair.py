@@ -17,13 +17,16 @@ from kvmha.tools.pacemaker.cib import editor
 from tests.lab.judge import JUDGE
 from tests.lab.story_lab import PATIENCE, query_at_rest
 
-RESOURCE, PRIMARY, CLONE, GUEST = "web1", "primary-web1", "drbd-web1", "web1"
+RESOURCE = "web1"
+PRIMARY = "primary-web1"
+CLONE = "drbd-web1"
+GUEST = "web1"
 NFS_GUEST = "web2"
-LIMIT, EMULATED_LIMIT = 420.0, 2700.0
-"""Seconds for a cluster of nodes that boot, join and resynchronize; far above what an idle machine takes.
-
-A guest that is emulated by an emulated processor boots in ten minutes.
-"""
+# Seconds for a cluster of nodes that boot, join and resynchronize; far above what an idle machine takes.
+#
+# A guest that is emulated by an emulated processor boots in ten minutes.
+LIMIT = 420.0
+EMULATED_LIMIT = 2700.0
 
 KERNEL_LOG = ("_TRANSPORT=kernel", "_TRANSPORT=audit")
 
@@ -80,7 +83,8 @@ class Pair:
             return Replica(*found.groups()) if found else Replica()
         for own in json.loads(self.ask(node, "drbdsetup", "status", resource, "--json").strip() or "[]"):
             for peer in (each for each in own["connections"] if each["name"] in self.nodes and own["devices"]):
-                volume, state = peer["peer_devices"][0], peer["connection-state"]
+                volume = peer["peer_devices"][0]
+                state = peer["connection-state"]
                 is_busy = state == "Connected" and volume["replication-state"] != "Established"
                 state = volume["replication-state"] if is_busy else state.replace("Connecting", "WFConnection")
                 return Replica(

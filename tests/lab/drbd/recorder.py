@@ -13,7 +13,8 @@ from tests.lab.drbd.pool_pair import kvmha, on_all
 RECORDER = "shop"
 DISKS = ("shop-vda", "shop-vdb")
 
-PATH, MEMORY_MIB = "/var/lib/kvmha/guest/recorder", 32
+PATH = "/var/lib/kvmha/guest/recorder"
+MEMORY_MIB = 32
 
 CODE = bytes.fromhex(
     "31c0 8ed8 be0070 66c7440400800000 66c7440800000000 66c7440c00000000"  # INT 13h's packet at 7000h: 8000h, sector 0
@@ -60,7 +61,8 @@ print(json.dumps([judge(name) for name in sys.argv[1:]]))
 
 def add_recorder(pair, *fields):
     """Add the guest and its disks, and start it."""
-    node, kernel = pair.nodes[0], f"(bytes(512) + bytes.fromhex('{CODE.hex()}')).ljust(16384, bytes(1))"
+    node = pair.nodes[0]
+    kernel = f"(bytes(512) + bytes.fromhex('{CODE.hex()}')).ljust(16384, bytes(1))"
     on_all(pair, f"""python3 -IS -c "open('{PATH}', 'wb').write({kernel})" && sync""")
     pair.lab.write_file(node, "/root/recorder.xml", DOMAIN)
     fields = ("shutdown_time=1", "options.force_stop=true", *fields)

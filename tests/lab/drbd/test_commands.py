@@ -121,7 +121,8 @@ def test_verify_finds_what_differs_and_its_remedy_mends_it(quiet):
 
 @pytest.mark.slow
 def test_the_report_of_a_verification_has_checksum_and_speed_of_both_sides(quiet, build):
-    pair, report = quiet, ("verify", RESOURCE, "--report", "/root/verified.html")
+    pair = quiet
+    report = ("verify", RESOURCE, "--report", "/root/verified.html")
     here, there = pair.sides()
     unpack_packages(pair.lab, pair.nodes, "fio")
     with root_logins(pair.lab, (here,)):

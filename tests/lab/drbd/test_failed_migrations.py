@@ -21,7 +21,8 @@ ENDLESS = ("options.migration_bandwidth=1", "options.migration_schedule=gentle",
 SHORT_S = 130
 """The timeout of a migration that is to reach it: on such nodes over a minute can pass until memory flows."""
 
-LOG, CODE = "/run/migrate.log", "/run/migrate.code"
+LOG = "/run/migrate.log"
+CODE = "/run/migrate.code"
 
 # A shell without job control has its children in the background ignore SIGINT.
 BEGIN = (
@@ -125,7 +126,8 @@ def test_a_migration_that_is_ended_by_ctrl_c(recording):
 
 def test_a_migration_of_pacemakers_own_whose_path_is_cut(recording):
     """Corosync and DRBD have the other link."""
-    pair, migration = recording, Migration(recording)
+    pair = recording
+    migration = Migration(recording)
     with migration.by_pacemaker(limit_s=SHORT_S):
         pair.lab.cut(migration.target, 0)
         try:
@@ -143,7 +145,8 @@ def test_a_migration_of_pacemakers_own_whose_path_is_cut(recording):
 
 def test_a_migration_during_which_the_cluster_changes(recording):
     """With a DRBDPrimary, a change between the target's promotion and the guest's migration restarts the guest."""
-    pair, migration = recording, Migration(recording)
+    pair = recording
+    migration = Migration(recording)
     source = migration.source
     changes = "for n in $(seq 1000); do crm_attribute --node $0 --name changing --update $n; sleep 5; done"
     pair.run(source, "systemd-run", "--quiet", "--unit=changing", "sh", "-c", changes, source)
@@ -161,7 +164,8 @@ def test_a_migration_during_which_the_cluster_changes(recording):
 
 def test_a_migration_whose_replication_link_is_cut(recording):
     """Both are primary, and the one without the guest steps down."""
-    pair, migration = recording, Migration(recording)
+    pair = recording
+    migration = Migration(recording)
     migration.begin()
     leader = pair.lab.leader(migration.target)
     pair.lab.cut(migration.target, 1)
@@ -176,7 +180,8 @@ def test_a_migration_whose_replication_link_is_cut(recording):
 
 
 def test_a_standby_moves_four_guests_live_two_of_them_with_after(recording):
-    pair, others = recording, ("one", "two", "three")
+    pair = recording
+    others = ("one", "two", "three")
     boot = wait_for_records(pair)
     (source,) = find_qemus(pair)
     target = next(node for node in pair.nodes if node != source)

@@ -16,7 +16,9 @@ from tests.lab.drbd.test_pools import remove_with_disks
 
 pytestmark = pytest.mark.slow(rare="a thin pool that is full, for longer than the kernel's 60 s")
 
-POOL, DISK, UNUSED = "pools/other", DISKS[1], "shop-vdc"
+POOL = "pools/other"
+DISK = DISKS[1]
+UNUSED = "shop-vdc"
 
 WATCH = "systemctl start kvmha-watch.service"
 
@@ -62,14 +64,17 @@ def assert_whole(pair):
 
 
 def test_a_guest_pauses_then_waits_and_goes_on_with_all_its_records(recording):
-    pair, first = recording, recording.nodes[0]
+    pair = recording
+    first = recording.nodes[0]
     assert thin_pools.query_layouts(as_host(pair, first), "pools")[POOL] == ThinLayout(
         chunk_size=65536, sector_size=512
     )
     for line in ("guest stop shop", "disk add shop 32M pool=other", "disk remove shop vdc", "guest start shop"):
         kvmha(pair, first, *line.split())
     on_all(pair, f"dd if=/dev/zero of=/dev/pools/{UNUSED} bs=1M count=32 oflag=direct")
-    boot, qemus, leaders = wait_for_records(pair), find_qemus(pair), list(map(pair.lab.leader, pair.nodes))
+    boot = wait_for_records(pair)
+    qemus = find_qemus(pair)
+    leaders = list(map(pair.lab.leader, pair.nodes))
     (node,) = qemus
 
     def read_state():
@@ -100,7 +105,8 @@ def test_a_guest_pauses_then_waits_and_goes_on_with_all_its_records(recording):
 
 
 def test_replicas_that_have_detached_come_back(recording):
-    pair, first = recording, recording.nodes[0]
+    pair = recording
+    first = recording.nodes[0]
     on_all(pair, f"echo 1 > {thin_pools.NO_SPACE_TIMEOUT}")
     fill(pair, left=-16)
     pair.wait("a replica has detached", lambda: count_diskless(pair))

@@ -16,7 +16,9 @@ from tests.lab.test_host_check import check
 
 pytestmark = pytest.mark.slow
 
-NODE, SERVER, FILE = "n1", "n2", f"/etc/kvmha/guests/{GUEST}.xml"
+NODE = "n1"
+SERVER = "n2"
+FILE = f"/etc/kvmha/guests/{GUEST}.xml"
 
 DISK = "<disk type='{}'><driver name='qemu' error_policy='stop'/><source {}/><target dev='{}'/></disk>"
 DISKS = (

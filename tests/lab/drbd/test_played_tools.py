@@ -30,7 +30,8 @@ class LabCaller(Caller):
 
     def __init__(self, pair):
         super().__init__()
-        self.pair, self.sleep = pair, pair.host.sleep
+        self.pair = pair
+        self.sleep = pair.host.sleep
 
     def run(self, node, *argv, given=""):
         return self.pair.run(node, *argv, ok=None, given=given)

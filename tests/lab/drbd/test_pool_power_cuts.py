@@ -34,7 +34,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 SIMULATED = pytest.mark.soak
 """The simulation cuts the power in these commands on DRBD too, and test_pools.py kills most of them at each step."""
 
-TILL, RECORD = "till", 4096
+TILL = "till"
+RECORD = 4096
 
 # It has no system, so it is back at once, and costs nothing. A disk leaves the SCSI bus without the guest's help.
 XML = f"""\
@@ -67,8 +68,12 @@ class Till:
     """
 
     def __init__(self, pair, *, is_home_first):
-        self.pair, self.node, self.is_home_next = pair, pair.nodes[0], is_home_first
-        self.qemu, self.records, self.first_targets = qemu_of(pair, TILL), {}, []
+        self.pair = pair
+        self.node = pair.nodes[0]
+        self.is_home_next = is_home_first
+        self.qemu = qemu_of(pair, TILL)
+        self.records = {}
+        self.first_targets = []
 
     def kvmha(self, *words):
         return kvmha(self.pair, self.node, *words)
@@ -87,7 +92,8 @@ class Till:
         listed = self.pair.run(self.qemu[0], "virsh", "-q", f"domstate {TILL}; domblklist {TILL}").out
         orders = []
         for target in re.findall(r"\bsd[a-z](?= +/)", listed) if "running" in listed else ():
-            records, pattern = self.records.setdefault(target, []), os.urandom(1)[0] | 1
+            records = self.records.setdefault(target, [])
+            pattern = os.urandom(1)[0] | 1
             writes = (f"write -P {pattern} {len(records) * RECORD} {RECORD}", "flush")
             for order in writes if records else ("write -P 0 0 1M", *writes):
                 device = f"scsi0-0-0-{ord(target[-1]) - ord('a')}"
@@ -110,7 +116,8 @@ class Till:
 
     def run_with_cuts(self, *words, passed=NEW_REPLICAS, is_done=lambda _output: False):
         """Run a command to its end, and return the number of cuts. ``is_done`` is asked if it has lost its node."""
-        seen, cuts = set(), 0
+        seen = set()
+        cuts = 0
         for _ in range(MOST_RUNS):
             with contextlib.closing(SteppedCommand(self.pair, self.node, words, seen)) as command:
                 lost = ""
@@ -118,7 +125,8 @@ class Till:
                     if passed and passed.search(step):
                         command.go_on()
                     else:
-                        lost, cuts = self._cut(command, step), cuts + 1
+                        lost = self._cut(command, step)
+                        cuts = cuts + 1
                 say(f"# kvmha {' '.join(words)}: exit code {command.process.returncode}\n{command.output}")
                 if is_done(command.output) if lost == self.node else command.process.returncode == 0:
                     return cuts
@@ -131,7 +139,8 @@ class Till:
 
     def _cut(self, command, step):
         """Cut the power of the next node, bring it back, and return it. A command on the other one goes on."""
-        pair, home = self.pair, self.qemu[0]
+        pair = self.pair
+        home = self.qemu[0]
         spare = next(node for node in pair.nodes if node != home)
         lost, survivor = (home, spare) if self.is_home_next else (spare, home)
         self.is_home_next, kernel = not self.is_home_next, pair.lab.leader(survivor)
@@ -299,7 +308,8 @@ def test_create(till):
 def test_clone(till):
     assert till.run_with_cuts("guest", "clone", TILL, "copy", "--stopped", "--keep-identity") >= 5
     # The guest has written on, so the clone has the records up to some moment.
-    records, found = till.records["sda"], sums(till.pair, "copy-sda", 1)
+    records = till.records["sda"]
+    found = sums(till.pair, "copy-sda", 1)
     assert found in {digest(records[:count]) for count in range(1, len(records) + 1)}
     till.kvmha("guest", "remove", "copy")
     prune(till.pair)

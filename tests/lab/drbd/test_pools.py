@@ -28,7 +28,8 @@ from tests.lab.drbd.writer import HAVE_WRITTEN, SAY, Writer, in_network
 
 HALT = bytes.fromhex("f4ebfd").ljust(510, b"\0") + b"\x55\xaa"
 
-SHOP, ADDRESS = "shop", "10.77.0.59"
+SHOP = "shop"
+ADDRESS = "10.77.0.59"
 
 run_killed = functools.partial(run_with_kills, seen=set())
 """A step that several commands have is interrupted in the first."""
@@ -72,7 +73,8 @@ def test_one_command_makes_a_guest_on_a_replicated_disk_which_grows_and_goes_bac
     first, second = pooled.nodes
     assert "running on" in kvmha(pooled, second, *create(pooled, second, "new1", "40G")).out
     assert [volumes["new1-vda"] < 1 for volumes in list_volumes(pooled)] == [True, True]
-    before, (home, pid) = sums(pooled, "new1-vda", 8), qemu_of(pooled, "new1")
+    before = sums(pooled, "new1-vda", 8)
+    (home, pid) = qemu_of(pooled, "new1")
 
     kvmha(pooled, first, "snapshot", "create", "new1")
     kvmha(pooled, first, "disk", "grow", "new1", "vda", "+8M")
@@ -112,7 +114,8 @@ def boot_of_shop(pair):
 
 def add_shop(pair):
     """Add a guest like the lab's own, without a disk."""
-    node, own = pair.nodes[0], pair.plan.guest(GUEST)
+    node = pair.nodes[0]
+    own = pair.plan.guest(GUEST)
     xml = pair.run(node, "cat", f"/etc/kvmha/guests/{GUEST}.xml").out
     xml = re.sub(r"<disk .*</disk>|<uuid>.*</uuid>|<mac [^>]*>", "", xml)
     pair.lab.write_file(node, "/root/shop.xml", xml.replace(own.address, ADDRESS).replace(GUEST, SHOP))
@@ -202,7 +205,8 @@ def _cut_power(pair, customer, lost, survivor):
 
 
 def _clone(pair, customer, node):
-    count, expected = customer.read(1.0), customer.expected()
+    count = customer.read(1.0)
+    expected = customer.expected()
     kvmha(pair, node, "guest", "clone", SHOP, "copy", "--stopped", "--keep-identity")
     copy = disk_of(pair, "copy")
     sums(pair, copy.name, 96)

@@ -55,12 +55,15 @@ def thin(uml_lab):
     ],
 )
 def test_a_power_cut_spoils_no_backup_and_the_next_one_cleans_up(thin, moment, role, tmp_path):
-    (home, reader), server, log = thin.sides(), thin.nodes[0], tmp_path / "backup.txt"
+    (home, reader) = thin.sides()
+    server = thin.nodes[0]
+    log = tmp_path / "backup.txt"
     nodes = {"home": home, "reader": reader, "repository": server}
     older = sha256(thin, home)
     write(thin, f"{moment} {role}".replace(" ", "-"), 0, 90)
     thin.run(home, *NEW_DATA)
-    newer, boot = sha256(thin, home), boot_of(thin)
+    newer = sha256(thin, home)
+    boot = boot_of(thin)
 
     thin.run(server, "touch", "/run/begun")
     pid = thin.host.start(*thin.lab.enter_argv(home, "kvmha", "backup", "run", GUEST), log=str(log))

@@ -22,7 +22,8 @@ def thin(uml_lab):
 def test_a_snapshot_is_restored_on_both_sides_and_the_guest_starts_from_it(thin):
     home, other = thin.sides()
     write(thin, "before", 0, 20)
-    before, boot = sha256(thin, home), boot_of(thin)
+    before = sha256(thin, home)
+    boot = boot_of(thin)
     kvmha(thin, other, "snapshot", "create", GUEST)
     (snapshot,) = listed(thin, "manual")
     assert (snapshot["nodes"], snapshot["disks"]) == (list(thin.nodes), {"vda": SIZE})
@@ -65,7 +66,9 @@ def test_the_other_node_reads_the_backups_and_only_what_changed_also_after_a_mig
 
 @pytest.mark.slow
 def test_a_migration_to_the_node_that_reads_ends_the_backup_and_leaves_no_snapshot(thin, tmp_path):
-    (home, other), before, log = thin.sides(), listed(thin, "backup"), tmp_path / "backup.txt"
+    (home, other) = thin.sides()
+    before = listed(thin, "backup")
+    log = tmp_path / "backup.txt"
     pid = thin.host.start(*thin.lab.enter_argv(home, "kvmha", "backup", "run", GUEST), log=str(log))
     thin.run(other, "sh", "-c", "until pkill -STOP -f '^[^ ]*restic.* backup '; do sleep 0.3; done", timeout=300)
     move(thin, home, other)
@@ -78,10 +81,12 @@ def test_a_migration_to_the_node_that_reads_ends_the_backup_and_leaves_no_snapsh
 
 @pytest.mark.slow
 def test_a_backup_by_the_other_node_has_every_write_that_was_finished(thin):
-    customer, (_, other) = Customer(thin, "order"), thin.sides()
+    customer = Customer(thin, "order")
+    (_, other) = thin.sides()
     try:
         customer.write_at_least(20)
-        count, expected = customer.safe, customer.expected()
+        count = customer.safe
+        expected = customer.expected()
         assert back_up(thin)[1] == other
     finally:
         customer.stop()

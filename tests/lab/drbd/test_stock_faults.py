@@ -174,7 +174,8 @@ def test_a_guest_whose_server_stands_still_is_reduced_and_goes_on_afterwards(sto
 
 
 def test_a_guest_on_an_export_with_root_squash_is_made_migrated_backed_up_and_restored(stock):
-    node, disk = stock.nodes[0], f"{SQUASHED}/{NAME}.qcow2"
+    node = stock.nodes[0]
+    disk = f"{SQUASHED}/{NAME}.qcow2"
 
     def kvmha(*words, ok=(0,)):
         return stock.run(node, "kvmha", *words, ok=ok, timeout=900)

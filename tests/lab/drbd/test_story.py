@@ -45,7 +45,8 @@ def test_a_guest_on_drbd_moves_live_and_survives_a_power_cut(guests_pair):
         customer.write_at_least(20)
         pair.lab.power(other, "off")
         customer.read(1.0)
-        promised, expected = customer.safe, customer.expected()
+        promised = customer.safe
+        expected = customer.expected()
 
         # The cluster makes sure that the host is really dead, promotes the disk at home, and starts the guest there.
         pair.wait("the guest runs at home again", lambda: pair.places(GUEST) == (home,))

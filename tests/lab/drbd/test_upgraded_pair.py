@@ -36,8 +36,10 @@ def count_primaries(pair):
 
 @pytest.mark.slow(rare="the upgrade from a release whose disks have a DRBDPrimary")
 def test_a_pair_is_upgraded_and_converted_and_its_guest_is_not_restarted(earlier):
-    pair, package = earlier, kvmha_package.find_package(None)
-    boot, qemus = wait_for_records(pair), find_qemus(pair)
+    pair = earlier
+    package = kvmha_package.find_package(None)
+    boot = wait_for_records(pair)
+    qemus = find_qemus(pair)
     (home,) = qemus
     other = next(node for node in pair.nodes if node != home)
 

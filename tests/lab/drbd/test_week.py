@@ -58,7 +58,8 @@ def test_one_host_is_enough_for_a_week(guests_pair, nfs_pair):
         pair.lab.power(new, "dead")
         pair.wait("it is fenced", lambda: _is_fenced(pair, new))
         _do_daily_verbs(pair, old)
-        customer, secret = Customer(pair, f"week{pair.host.now():.0f}"), os.urandom(tpm.SIZE)
+        customer = Customer(pair, f"week{pair.host.now():.0f}")
+        secret = os.urandom(tpm.SIZE)
         try:
             customer.write_at_least(20)
         finally:

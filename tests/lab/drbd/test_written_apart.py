@@ -14,8 +14,9 @@ pytestmark = [
 
 WRITE = "dd if=/dev/urandom of=/dev/drbd0 bs=16k count={count} seek={block} oflag=direct conv=notrunc,fsync"
 SUM = "dd if=/dev/mapper/data bs=16k count=1 skip={block} iflag=direct | sha256sum"
-GUESTS, OTHERS = 4000, 4100
-"""Blocks of 16 KiB that the one side writes and the other one."""
+# Blocks of 16 KiB that the one side writes and the other one.
+GUESTS = 4000
+OTHERS = 4100
 
 ATTEMPTS = 100
 

@@ -13,7 +13,8 @@ from tests.lab.drbd.test_story import boot_of
 from tests.lab.drbd.writer import say
 from tests.lab.root_logins import root_logins
 
-VOLUME, REPOSITORY = "/dev/vg/web1", "/srv/kvmha-test"
+VOLUME = "/dev/vg/web1"
+REPOSITORY = "/srv/kvmha-test"
 
 SIZE = (128 * 1024 - 40) * 1024
 """The volume without DRBD's metadata."""

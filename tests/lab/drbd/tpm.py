@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from tests.lab.drbd.writer import say
 
-DEFINE_SPACE, WRITE, READ = "0000012a", "00000137", "0000014e"
-OWNER, INDEX = "40000001", "01500016"
+DEFINE_SPACE = "0000012a"
+WRITE = "00000137"
+READ = "0000014e"
+OWNER = "40000001"
+INDEX = "01500016"
 EMPTY_PASSWORD = "00000009" + "40000009" + "0000" + "00" + "0000"
 SIZE = 16
 
-SUCCESS, DEFINED_ALREADY = "00000000", "0000014c"
+SUCCESS = "00000000"
+DEFINED_ALREADY = "0000014c"
 
 
 def write_secret(pair, secret):

@@ -121,7 +121,8 @@ def faults(scheduler: pacemaker.Scheduler, state: State) -> list[str]:
     dead = [name for name in GUESTS if before[name] == state.lost]
     found = [f"{name} moves" for name in GUESTS if name not in dead and places[name] != (before[name],)]
     found += [f"{name} stays down" for name in dead if not places[name]]
-    mail, wiki = places["mail"], places["wiki"]
+    mail = places["mail"]
+    wiki = places["wiki"]
     alone = [node for node in state.nodes if node not in (state.lost, *mail) and not found]
     if mail == wiki and before["mail"] != before["wiki"] and alone:
         size = max(state.sizes[GUESTS.index(name)] for name in dead if name in ("mail", "wiki"))

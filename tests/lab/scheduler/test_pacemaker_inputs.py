@@ -52,7 +52,8 @@ def examples():
         if HOST.which(HELPER) is None:
             pytest.skip("not installed: apt-helper, which fetches Pacemaker's sources from Debian")
         fetch(f"{POOL}/pacemaker_{version}.orig.tar.gz", path, checksum)
-        cibs, printed = {}, []
+        cibs = {}
+        printed = []
         with tarfile.open(path) as archive:
             for member in archive:
                 if "/cts/scheduler/xml/" in member.name and member.name.endswith(".xml"):

@@ -25,14 +25,19 @@ from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from tests import pacemaker
 from tests.drawn_cibs import drawn
 
-SOME, ALL = 150, 2000
+SOME = 150
+ALL = 2000
 AT_LEAST_SAME = 0.93
 """The part of all CIBs for which what is foretold has to be what happens, to the last resource."""
 
 IN_TURN = (START, STOP, MIGRATE_TO, MIGRATE_FROM)
 
-SIZES, TWICE, NO_DEVICE = "sizes", "active twice", "no fence device"
-CHAIN, HELD, PARTED = "chain of colocations", "held by order", "kept apart, and together before"
+SIZES = "sizes"
+TWICE = "active twice"
+NO_DEVICE = "no fence device"
+CHAIN = "chain of colocations"
+HELD = "held by order"
+PARTED = "kept apart, and together before"
 
 
 class Compared(Record):
@@ -61,7 +66,8 @@ def compared(scheduler: pacemaker.Scheduler, seed: int) -> Compared:
     differences = []
     for name, foretold in found.places.items():
         # A node that was fenced runs nothing, whatever was unmanaged there.
-        is_there, was_foretold = active.get(name, set()) - set(fenced), set(foretold) - set(found.fenced)
+        is_there = active.get(name, set()) - set(fenced)
+        was_foretold = set(foretold) - set(found.fenced)
         if is_there != was_foretold:
             differences.append((name, tuple(sorted(is_there)), tuple(sorted(was_foretold))))
     return Compared(
@@ -83,7 +89,8 @@ def steps_of(said: str) -> tuple[Step, ...]:
 
 def check_safety(case: Compared) -> None:
     """Raise AssertionError where the two differ in what protects data, or where either of them is unsafe."""
-    snapshot, found = case.snapshot, case.found
+    snapshot = case.snapshot
+    found = case.found
     assert case.fenced == found.fenced
     scheduler_model.check_invariants(snapshot, found)
     transition_safety.check(snapshot, transition_safety.steps_of(snapshot, found))

@@ -67,11 +67,14 @@ class Caller:
     """
 
     def __init__(self):
-        self.is_cut, self.off, self.generations = False, set(), {}
+        self.is_cut = False
+        self.off = set()
+        self.generations = {}
 
     def answer_all(self, text):
         """Return the calls of a file, each with its answer."""
-        self.generations, lines = {"0" * 16: "0", "4".zfill(16): "new"}, []
+        self.generations = {"0" * 16: "0", "4".zfill(16): "new"}
+        lines = []
         for line in text.splitlines():
             if not line.startswith("    "):
                 lines.append(line)
@@ -154,7 +157,8 @@ class Caller:
     def pools(self, node):
         """Describe the volume group, and the layout and use of its pools, without metadata and free extents."""
         host = SimpleNamespace(run=lambda *argv, timeout: self.run(node, *argv))
-        group, layouts = thin_pools.query_groups(host)["pools"], thin_pools.query_layouts(host, "pools")
+        group = thin_pools.query_groups(host)["pools"]
+        layouts = thin_pools.query_layouts(host, "pools")
         yield f"pools: {group.volumes} volumes, tags={','.join(group.tags)}"
         spaces = thin_pools.query_spaces(host, list(layouts))
         for name, layout in layouts.items():

@@ -36,7 +36,9 @@ class Guest:
     """A guest without a system; ``write(target, byte, mib)`` writes as that would."""
 
     def __init__(self, host, folder, write):
-        self.host, self.images, self.write = host, Images(host, folder), write
+        self.host = host
+        self.images = Images(host, folder)
+        self.write = write
         self.libvirt, self.monitor = (kind(host, URI, lambda: LIMIT_S) for kind in (GuestBackup, RunningSnapshots))
         elements = ""
         for target, name in DISKS.items():
@@ -72,9 +74,11 @@ class Guest:
         return attempt(DiskChanges(self.host, URI, lambda: LIMIT_S).resize, WEB1, "vda", 8 * MIB)
 
     def describe_job(self):
-        socket, disks = socket_path(self.folder), self.libvirt.running_disks(WEB1)
+        socket = socket_path(self.folder)
+        disks = self.libvirt.running_disks(WEB1)
         names = [name for name in self.host.list_names(self.folder) if name.startswith("kvmha")]
-        is_ours, has_lasted = self.libvirt.backup_socket(WEB1) == socket, self.libvirt.has_lasted(WEB1, socket, disks)
+        is_ours = self.libvirt.backup_socket(WEB1) == socket
+        has_lasted = self.libvirt.has_lasted(WEB1, socket, disks)
         return self.libvirt.job(WEB1), qemu_process.read_operation(self.host, WEB1)[1], is_ours, has_lasted, names
 
     def describe_bitmaps(self):
@@ -149,7 +153,9 @@ def track_changes(guest):
 
 
 def make_snapshots(guest):
-    monitor, first, second = guest.monitor, guest.find_node("vda"), guest.find_node("vdb")
+    monitor = guest.monitor
+    first = guest.find_node("vda")
+    second = guest.find_node("vdb")
     yield (
         "all or none",
         attempt(monitor.create_snapshots, WEB1, {first: "s", second: "s"}),

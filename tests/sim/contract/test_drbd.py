@@ -17,7 +17,8 @@ class PlayedCaller(Caller):
 
     def __init__(self):
         super().__init__()
-        self.world, self.holder = World(), None
+        self.world = World()
+        self.holder = None
         self.sleep = self.world.sleep
         for number, name in enumerate(NODES, 1):
             node = self.world.add_node(name, [f"10.0.1.{number}"])

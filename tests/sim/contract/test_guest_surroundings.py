@@ -214,7 +214,8 @@ def full_storage_and_guests(bench):
 
 
 def full_storage_and_dd(bench):
-    host, folder = bench.host, f"{bench.folder}/small"
+    host = bench.host
+    folder = f"{bench.folder}/small"
 
     def try_all():
         for path in (f"{folder}/probe", f"{folder}/missing/probe"):

@@ -38,7 +38,8 @@ from tests.sim.world import World
 
 pytestmark = pytest.mark.system
 
-MIB, URI = 1 << 20, "qemu:///system"
+MIB = 1 << 20
+URI = "qemu:///system"
 
 WEB1 = GuestIdentity(name="web1", uuid="6a1f5c1e-0000-4000-8000-000000000001")
 OTHER_UUID = "6a1f5c1e-0000-4000-8000-000000000002"
@@ -59,7 +60,10 @@ class Bench:
     """A node with its binding, and the second node's URI. The subclasses do what the binding cannot."""
 
     def __init__(self, host, folder, peer_uri):
-        self.host, self.folder, self.peer_uri, self.libvirt = host, folder, peer_uri, connection.binding()
+        self.host = host
+        self.folder = folder
+        self.peer_uri = peer_uri
+        self.libvirt = connection.binding()
         self.connection = self.libvirt.open(URI)
         self.product = DiskChanges(host, URI, lambda: 60.0)
 
@@ -75,7 +79,8 @@ class Bench:
 
     def disk(self, name, target="vda"):
         """Return the element of an image, which is made unless it is there or called missing."""
-        path, image_format = f"{self.folder}/{name}", name.rpartition(".")[2]
+        path = f"{self.folder}/{name}"
+        image_format = name.rpartition(".")[2]
         if not self.host.exists(path) and not name.startswith("missing"):
             self.host.run("qemu-img", "create", "-q", "-f", image_format, path, "64M", timeout=60)
         return private_libvirt.DISK.format(format=image_format, path=path, target=target)
@@ -88,7 +93,8 @@ class Bench:
 
     def read_files(self):
         """Return what the product reads of a guest without the daemon."""
-        status, text = qemu_process.read_operation(self.host, WEB1), qemu_process.read_status_xml(self.host, WEB1)
+        status = qemu_process.read_operation(self.host, WEB1)
+        text = qemu_process.read_status_xml(self.host, WEB1)
         return (
             status and (status[0].state, status[0].reason, status[1]), qemu_process.parse_disks(text),
             qemu_process.parse_agent_channel(text), qemu_process.find_marked_guest(self.host, "resource"),
@@ -155,7 +161,9 @@ class Played(Bench):
 
 
 def starts_and_ends(bench):
-    ask, daemon, xml = bench.ask, bench.connection, bench.xml(bench.disk("a.qcow2") + AGENT)
+    ask = bench.ask
+    daemon = bench.connection
+    xml = bench.xml(bench.disk("a.qcow2") + AGENT)
     yield "unknown", ask(daemon.lookupByName, "web1"), ask(daemon.lookupByUUIDString, WEB1.uuid)
     for wrong in ("<domain", "<domain type='qemu'/>", xml.replace("'pc'", "'pc-q35-99'"),
                   bench.xml(bench.disk("missing.raw")),
@@ -210,7 +218,10 @@ def starts_and_ends(bench):
 
 
 def nodes_and_files(bench):
-    ask, daemon, product, path = bench.ask, bench.connection, bench.product, f"{bench.folder}/new/file"
+    ask = bench.ask
+    daemon = bench.connection
+    product = bench.product
+    path = f"{bench.folder}/new/file"
     for xml in (bench.xml(bench.disk("missing.raw")), bench.xml().replace("'pc'", "'pc-q35-99'")):
         yield (
             "machine",
@@ -235,7 +246,8 @@ def nodes_and_files(bench):
         bench.host.mode_and_owner(path),
         product.read_file_tail(path, 2, limit=10.0),
     )
-    fd, quiet = bench.host.open_to_read(path), {"on_progress": lambda _at: None, "watch": lambda: None}
+    fd = bench.host.open_to_read(path)
+    quiet = {"on_progress": lambda _at: None, "watch": lambda: None}
     for _ in range(2):
         yield "sent", attempt(product.send_file, fd, f"{path}2", owner=(0o640, 0, 0), on_created=lambda: None, **quiet)
     bench.host.close(fd)
@@ -245,7 +257,8 @@ def nodes_and_files(bench):
 
 
 def disks(bench):
-    ask, product = bench.ask, bench.product
+    ask = bench.ask
+    product = bench.product
     domain = bench.connection.createXML(bench.xml(bench.disk("a.qcow2")), 0)
     bench.write(1, 1)
     for name, target in (("b.raw", "vda"), ("missing.raw", "vdb"), ("a.qcow2", "vdb"), ("b.raw", "vdb")):
@@ -290,10 +303,13 @@ def disks(bench):
 
 
 def migrations(bench):
-    libvirt, here, there = bench.libvirt, bench.connection, bench.libvirt.open(bench.peer_uri)
+    libvirt = bench.libvirt
+    here = bench.connection
+    there = bench.libvirt.open(bench.peer_uri)
     bench.host.write(f"{bench.folder}/ballast", "x" * 13 * MIB)
     xml = bench.xml(bench.disk("a.qcow2")).replace("</domain>", BALLAST.format(f"{bench.folder}/ballast"))
-    domain, flags = here.createXML(xml, 0), libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_UNSAFE
+    domain = here.createXML(xml, 0)
+    flags = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_UNSAFE
     fast = {"migrate_uri": f"unix://{bench.folder}/memory", "bandwidth": 1000}
 
     slow = {**fast, "bandwidth": 1}
@@ -335,7 +351,8 @@ def migrations(bench):
 
 def copies(bench):
     """A guest on a server that throws its writes away; and its processor, as a drill watches it."""
-    images, socket = Images(bench.host, bench.folder), f"{bench.folder}/socket"
+    images = Images(bench.host, bench.folder)
+    socket = f"{bench.folder}/socket"
     images.create("a.qcow2", 8, one=1)
     xml = bench.xml(SERVED_DISK.format(socket))
     yield "no server", bench.ask(bench.connection.createXML, xml, 0)
@@ -360,7 +377,8 @@ def copies(bench):
 
 
 def shell_agent(bench):
-    host, config = bench.host, f"{bench.folder}/web1.xml"
+    host = bench.host
+    config = f"{bench.folder}/web1.xml"
     values = {"config": config, "hypervisor": URI, "CRM_meta_timeout": "7000", "CRM_meta_interval": "0", **SETTINGS}
     env = {"OCF_ROOT": "/usr/lib/ocf", "OCF_RESOURCE_INSTANCE": "web1", "HA_RSCTMP": bench.folder}
     env |= {f"OCF_RESKEY_{name}": value for name, value in values.items()}
@@ -393,7 +411,9 @@ def list_media(xml):
 
 def devices(bench):
     """Change a medium and an interface, and migrate; a guest without a system releases nothing."""
-    product, mac, iso = DeviceChanges(bench.host, URI, lambda: 60.0), "52:54:00:00:00:01", f"{bench.folder}/a.raw"
+    product = DeviceChanges(bench.host, URI, lambda: 60.0)
+    mac = "52:54:00:00:00:01"
+    iso = f"{bench.folder}/a.raw"
 
     def read(uri=URI):
         xml = Libvirt(bench.host, uri, lambda: 60.0).live_definition(WEB1)
@@ -426,8 +446,11 @@ def devices(bench):
 
 def installations(bench):
     """An image that a node lacks at a start or at a migration, and the events that end an installation."""
-    host, iso, log = bench.host, f"{bench.folder}/installer.raw", f"{bench.folder}/events"
-    product, there = DeviceChanges(host, URI, lambda: 60.0), bench.libvirt.open(bench.peer_uri)
+    host = bench.host
+    iso = f"{bench.folder}/installer.raw"
+    log = f"{bench.folder}/events"
+    product = DeviceChanges(host, URI, lambda: 60.0)
+    there = bench.libvirt.open(bench.peer_uri)
     empty = drives.add_drive(bench.xml().replace("<devices>", "<features><acpi/></features><devices>"))[0]
     xml = boot_order.with_installer(drives.with_medium(empty, "hda", iso, is_optional=True), iso)
 

@@ -43,9 +43,14 @@ touch run/kvmha/drbd-window/r0
 
 
 def migrations(bench):
-    host, folder, libvirt = bench.host, bench.folder, bench.libvirt
-    here, there, seen = bench.connection, libvirt.open(bench.peer_uri), set()
-    flags, fast = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_UNSAFE, {"migrate_uri": f"unix://{folder}/memory"}
+    host = bench.host
+    folder = bench.folder
+    libvirt = bench.libvirt
+    here = bench.connection
+    there = libvirt.open(bench.peer_uri)
+    seen = set()
+    flags = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_UNSAFE
+    fast = {"migrate_uri": f"unix://{folder}/memory"}
 
     def read_calls():
         names = [name for name in host.list_names(folder) if name.startswith("call-") and name not in seen]
@@ -88,10 +93,12 @@ def migrations(bench):
 
 
 def run_played_hook(folder, monkeypatch):
-    world, handler = two_nodes(folder), PROGRAMS["libvirt-hook"]
+    world = two_nodes(folder)
+    handler = PROGRAMS["libvirt-hook"]
 
     def record(process):
-        host, xml = process.node.host, process.read_input()
+        host = process.node.host
+        xml = process.read_input()
         number = sum(name.startswith("call-") for name in host.list_names(folder))
         host.write(f"{folder}/call-{number:02}", f"{process.node.name} {' '.join(process.argv[1:])}\n{xml}")
         if not host.exists(f"{folder}/refuse"):
@@ -110,8 +117,10 @@ def run_played_hook(folder, monkeypatch):
 def test_libvirt_calls_the_hook_as_the_played_one_does(tmp_path_factory, monkeypatch):
     if reason := private_libvirt.missing():
         pytest.skip(reason)
-    folder, hook = str(tmp_path_factory.mktemp("images")), Path(CHECKOUT, "packaging/libvirt-hook/kvmha").read_text()
-    played, daemons = run_played_hook(folder, monkeypatch), []
+    folder = str(tmp_path_factory.mktemp("images"))
+    hook = Path(CHECKOUT, "packaging/libvirt-hook/kvmha").read_text()
+    played = run_played_hook(folder, monkeypatch)
+    daemons = []
     try:
         for number in (1, 2):
             own = tmp_path_factory.mktemp("hook")

@@ -19,7 +19,10 @@ from tests.sim.world import World
 
 pytestmark = pytest.mark.system
 
-NODE, OTHER_NODE, GUEST, PORT = "10.77.0.11", "10.77.0.12", "10.77.0.51", 8080
+NODE = "10.77.0.11"
+OTHER_NODE = "10.77.0.12"
+GUEST = "10.77.0.51"
+PORT = 8080
 
 
 class Page(http.server.BaseHTTPRequestHandler):
@@ -35,7 +38,10 @@ class RealGuest:
     """A machine on the node's switch, with a web server."""
 
     def __init__(self, switch, machine, stack):
-        self.switch, self.machine, self.stack, self.server = switch, machine, stack, None
+        self.switch = switch
+        self.machine = machine
+        self.stack = stack
+        self.server = None
 
     def start(self):
         self.switch.plug(self.machine, 51)
@@ -63,7 +69,9 @@ class RealGuest:
 
 class PlayedGuest:
     def __init__(self, world):
-        self.world, self.services, self.domain = world, world.part(services.Services), None
+        self.world = world
+        self.services = world.part(services.Services)
+        self.domain = None
         self.services.guests[GUEST] = "web1"
 
     def start(self):

@@ -38,11 +38,9 @@ def describe_node(cib, name):
 
 
 def test_a_member_a_lost_node_and_a_fenced_node_look_as_in_a_real_cluster():
-    world, lost, fenced = (
-        clusters.three_nodes(),
-        recorded("cluster/node-lost.cib.xml"),
-        recorded("incident/after.cib.xml"),
-    )
+    world = clusters.three_nodes()
+    lost = recorded("cluster/node-lost.cib.xml")
+    fenced = recorded("incident/after.cib.xml")
     assert describe_node(cib_of(world), "n1") == describe_node(lost, "n1")
     world.nodes["n2"].is_broken = True
     invariants.cut_power(world, world.nodes["n2"])
@@ -53,7 +51,8 @@ def test_a_member_a_lost_node_and_a_fenced_node_look_as_in_a_real_cluster():
 
 
 def test_a_result_is_recorded_as_the_real_controller_has_recorded_it():
-    real, played = recorded("incident/before.cib.xml"), recorded("incident/before.cib.xml")
+    real = recorded("incident/before.cib.xml")
+    played = recorded("incident/before.cib.xml")
     history = real.find_history("n2", "web2")
     for node in ("n1", "n2", "n3"):
         played.forget(node, "web2")
@@ -89,16 +88,16 @@ def ask_real(world, *argv, given=""):
     ],
 )
 def test_cibadmin_answers_a_query(options):
-    world, argv = clusters.three_nodes(), ("cibadmin", "--query", *options.split())
-    played, (code, out, _cib) = world.run("n1", *argv), ask_real(world, *argv)
+    world = clusters.three_nodes()
+    argv = ("cibadmin", "--query", *options.split())
+    played = world.run("n1", *argv)
+    (code, out, _cib) = ask_real(world, *argv)
     assert (played.rc, played.out and format_element(parse(played.out))) == (code, out and format_element(parse(out)))
 
 
 def test_crm_attribute_sets_reads_and_deletes():
-    world, attribute = (
-        clusters.three_nodes(),
-        crm_attribute.Attribute("--node", "n2", "--name", "x", "--lifetime", "reboot"),
-    )
+    world = clusters.three_nodes()
+    attribute = crm_attribute.Attribute("--node", "n2", "--name", "x", "--lifetime", "reboot")
     read = attribute.read_argv()
     for argv in (read, attribute.write_argv("7"), read, attribute.write_argv(""), read):
         code, out, real = ask_real(world, *argv)
@@ -110,15 +109,18 @@ def test_crm_attribute_sets_reads_and_deletes():
 @pytest.mark.parametrize("kind", ["good", "for an older version", "against the schema"])
 def test_a_patch_is_taken_or_refused(kind, tmp_path):
     world = clusters.three_nodes()
-    before, root = cib_of(world).text, product_cib.parse_tree(cib_of(world).text)
+    before = cib_of(world).text
+    root = product_cib.parse_tree(cib_of(world).text)
     root.attrib.update({"epoch": str(int(root.get("epoch")) + 1), "num_updates": "0"})
     root.find(".//primitive[@id='db1']").set("colour" if kind == "against the schema" else "description", "blue")
     paths = [str(tmp_path / name) for name in ("before", "after")]
     for path, text in zip(paths, (before, product_cib.format_tree(root))):
         Path(path).write_text(text)
         world.nodes["n1"].files.put(path, text)
-    diff, patch = ("crm_diff", "--original", paths[0], "--new", paths[1]), ("cibadmin", "--patch", "--xml-pipe")
-    real_diff, played_diff = ask_real(world, *diff), world.run("n1", *diff)
+    diff = ("crm_diff", "--original", paths[0], "--new", paths[1])
+    patch = ("cibadmin", "--patch", "--xml-pipe")
+    real_diff = ask_real(world, *diff)
+    played_diff = world.run("n1", *diff)
     if kind == "for an older version":
         cib_of(world).touch()
     code, _out, real = ask_real(world, *patch, given=real_diff[1])

@@ -21,7 +21,9 @@ INSTALL = "".join(line for line in apt.INSTALL.splitlines(True) if "systemctl" n
 
 class Real:
     def __init__(self, folder):
-        self.host, self.folder, state = Host(), folder, folder / "root/var/lib/dpkg"
+        self.host = Host()
+        self.folder = folder
+        state = folder / "root/var/lib/dpkg"
         for name in ("lists/partial", "cache/archives/partial", "none", state / "updates", "root/var/log"):
             (folder / name).mkdir(parents=True)
         installed = (
@@ -46,7 +48,8 @@ class Real:
         return f"Package: {name}\nArchitecture: all\nVersion: {version}\nMaintainer: nobody\nDescription: none\n"
 
     def offer(self, version, *, is_broken=False):
-        control, package = self.folder / "package/DEBIAN", self.folder / f"{version}.deb"
+        control = self.folder / "package/DEBIAN"
+        package = self.folder / f"{version}.deb"
         self.host.write(f"{control}/control", self._describe("tzdata", version))
         self.host.write(f"{control}/postinst", f"#!/bin/sh\nexit {int(is_broken)}\n", 0o755)
         self.host.run("dpkg-deb", "--build", str(control.parent), str(package), timeout=60)
@@ -64,7 +67,8 @@ class Real:
 
 class Played:
     def __init__(self):
-        self.world, self.host = World(), Host()
+        self.world = World()
+        self.host = Host()
         self.world.add_node("n1").power_on()
         self.world.settle()
         self.archive = self.world.part(packages.Archive)
@@ -99,7 +103,9 @@ def update(access):
 
 
 def test_an_update_a_broken_package_its_repair_and_an_archive_that_is_away(tmp_path):
-    real, played, codes = Real(tmp_path), Played(), []
+    real = Real(tmp_path)
+    played = Played()
+    codes = []
     for version, is_broken in (("2", False), ("2", False), ("3", True), ("3", True), ("4", False)):
         for access in (real, played):
             access.offer(version, is_broken=is_broken)

@@ -24,7 +24,8 @@ class Images:
     """The images of a folder; the end of a name is its format."""
 
     def __init__(self, host, folder):
-        self.host, self.folder = host, folder
+        self.host = host
+        self.folder = folder
 
     def named(self, name):
         return f"{self.folder}/{name}", name.rpartition(".")[2]
@@ -137,7 +138,8 @@ def copy(host, folder):
 
 
 def copy_with_progress(host, folder):
-    images, seen = Images(host, folder), []
+    images = Images(host, folder)
+    seen = []
     images.create("a.qcow2", 4, zero=0, two=2, three=3)
     images.create("to.raw", 4)
     images.copy(images.access("a.qcow2"), "to.raw", on_progress=lambda *done: seen.append(done))
@@ -178,7 +180,8 @@ def lock(host, folder):
 def snapshot(host, folder):
     images = Images(host, folder)
     images.create("a.qcow2", 4, one=1)
-    path, image = f"{folder}/a.qcow2", SnapshotImage(host, images.access("a.qcow2"))
+    path = f"{folder}/a.qcow2"
+    image = SnapshotImage(host, images.access("a.qcow2"))
     image.create("first")
     images.write("a.qcow2", new=1, two=2)
     images.run(*qemu_img.resize_argv(path, "qcow2", 6 * MIB))

@@ -36,7 +36,8 @@ def list_snapshots(restic, **which):
 
 
 def back_up_and_restore(host, folder):
-    images, restic = Images(host, folder), open_repository(host, folder)
+    images = Images(host, folder)
+    restic = open_repository(host, folder)
 
     def back_up(at, base=None, changed=None):
         with qemu_nbd.serve_image(host, images.access("a.qcow2")) as (uri, size):
@@ -65,7 +66,8 @@ def back_up_and_restore(host, folder):
 
 
 def keep_repositories(host, folder):
-    restic, other = open_repository(host, folder), open_repository(host, folder, "other")
+    restic = open_repository(host, folder)
+    other = open_repository(host, folder, "other")
     host.write(f"{folder}/wrong", "wrong\n")
     yield "missing", attempt(open_repository(host, folder, "none").snapshots), attempt(restic.create)
     yield "password", [attempt(open_repository(host, folder, password=name).snapshots) for name in ("wrong", "none")]
@@ -82,7 +84,8 @@ def keep_repositories(host, folder):
 
 def lock(host, folder):
     """A backup whose disk is gone waits for ever, and has its lock meanwhile."""
-    images, restic = Images(host, folder), open_repository(host, folder)
+    images = Images(host, folder)
+    restic = open_repository(host, folder)
     name = restic.add_note("note", host="web1", at=AT, tags=("note",))
     environment = {"RESTIC_REPOSITORY": restic.repository, "RESTIC_PASSWORD_FILE": restic.password_file}
     images.create("a.raw", 4)
@@ -108,7 +111,9 @@ def lock(host, folder):
 
 def serve_backup(host, folder):
     """nbdkit on the mounted repository, as a copy of a guest has its disk."""
-    images, restic, socket = Images(host, folder), open_repository(host, folder), f"{folder}/socket"
+    images = Images(host, folder)
+    restic = open_repository(host, folder)
+    socket = f"{folder}/socket"
     images.create("a.qcow2", 14, one=1, last=13)
     with qemu_nbd.serve_image(host, images.access("a.qcow2")) as (uri, size):
         disks = (DiskView(target="vda", size=size, source=uri),)

@@ -83,7 +83,8 @@ def list_files(folder):
 
 @pytest.mark.parametrize("script", SCRIPTS, ids=[script[:30] for script in SCRIPTS])
 def test_a_script_does_what_it_does_in_the_real_shell(tmp_path, script):
-    real, played = make_folder(tmp_path / "real"), make_folder(tmp_path / "played")
+    real = make_folder(tmp_path / "real")
+    played = make_folder(tmp_path / "played")
     argv = ["sh", "-c", script, "name", "first word", "second"]
     done = subprocess.run(argv, input=GIVEN, env=ENV, cwd=real, capture_output=True, text=True, check=False)
     call = Call(argv, io.StringIO(GIVEN), io.StringIO(), io.StringIO(), env=ENV, folder=str(played))

@@ -19,7 +19,8 @@ def attempt(call, *arguments, **options):
 
 def run_played(scenario, folder, world=None):
     """Return the answers of ``scenario(host, folder)`` in a process of a simulated node."""
-    world, answers = world or World(), []
+    world = world or World()
+    answers = []
     if not world.nodes:
         world.add_node("n1").power_on()
         world.settle()

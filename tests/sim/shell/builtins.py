@@ -19,7 +19,8 @@ class Leave(Exception):
     """``exit``, ``return``, ``break`` or ``continue``."""
 
     def __init__(self, kind, status):
-        self.kind, self.status = kind, status
+        self.kind = kind
+        self.status = status
 
 
 def builtin(*names):

@@ -154,7 +154,8 @@ def _set_owner(path, user, group):
 
 def run_df(call):
     options, (name,) = call.parse_options("output= block-size=")
-    status, unit = os.statvfs(call.path(name)), {"1": 1, "1M": 1 << 20}[options["block-size"]]
+    status = os.statvfs(call.path(name))
+    unit = {"1": 1, "1M": 1 << 20}[options["block-size"]]
     blocks = {"used": status.f_blocks - status.f_bfree, "avail": status.f_bavail}
     columns = options["output"].split(",")
     sizes = (str(-(-blocks[column] * status.f_frsize // unit)) for column in columns)
@@ -227,7 +228,8 @@ def run_tar(call):
 def _pack(archive, top, name, excluded):
     if any(fnmatch.fnmatchcase(name, pattern) for pattern in excluded):
         return
-    path, entry = os.path.join(top, name), tarfile.TarInfo(name)
+    path = os.path.join(top, name)
+    entry = tarfile.TarInfo(name)
     entry.mode = os.stat(path).st_mode & 0o777
     if os.path.isdir(path):
         entry.type = tarfile.DIRTYPE

@@ -20,17 +20,29 @@ class Shell:
     """One shell. ``system`` has ``which(name)``, and ``run(call, replaces=...)`` for the exit code of a program."""
 
     def __init__(self, system, call):
-        self.system, self.folder, self.umask = system, call.folder, call.umask
+        self.system = system
+        self.folder = call.folder
+        self.umask = call.umask
         self.streams = {0: call.input, 1: call.output, 2: call.errors}
-        self.variables, self.exported = dict(call.env), set(call.env)
-        self.name, self.arguments = "sh", []
-        self.functions, self.traps, self.options, self.signals = {}, {}, set(), []
-        self.status, self.substituted, self.is_tested, self.is_subshell = 0, 0, False, False
+        self.variables = dict(call.env)
+        self.exported = set(call.env)
+        self.name = "sh"
+        self.arguments = []
+        self.functions = {}
+        self.traps = {}
+        self.options = set()
+        self.signals = []
+        self.status = 0
+        self.substituted = 0
+        self.is_tested = False
+        self.is_subshell = False
 
     def run_arguments(self, arguments):
         """Run what ``sh`` is called with, and return the exit code."""
         if arguments[0] == "-c":
-            script, self.name, self.arguments = arguments[1], (*arguments, "sh")[2], list(arguments[3:])
+            script = arguments[1]
+            self.name = (*arguments, "sh")[2]
+            self.arguments = list(arguments[3:])
         else:
             self.name, *self.arguments = arguments
             script = read_text(os.path.join(self.folder, self.name))
@@ -51,7 +63,10 @@ class Shell:
         child = copy.copy(self)
         for name in ("variables", "exported", "functions", "options"):
             setattr(child, name, getattr(self, name).copy())
-        child.streams, child.traps, child.signals, child.is_subshell = self.streams | streams, {}, [], True
+        child.streams = self.streams | streams
+        child.traps = {}
+        child.signals = []
+        child.is_subshell = True
         return child
 
     def capture(self, command):
@@ -88,7 +103,8 @@ class Shell:
 
     def test(self, command):
         """Tell whether a command succeeds; its failure does not end a script under ``set -e``."""
-        before, self.is_tested = self.is_tested, True
+        before = self.is_tested
+        self.is_tested = True
         try:
             return self.run(command) == 0
         finally:
@@ -192,7 +208,8 @@ class Shell:
         return self.system.run(call, replaces=replaces and not self.is_subshell)
 
     def _call_function(self, body, arguments):
-        before, self.arguments = self.arguments, arguments
+        before = self.arguments
+        self.arguments = arguments
         try:
             return self.run(body)
         except Leave as leave:

@@ -64,7 +64,9 @@ class Call:
         ``known`` is like ``"n,lines= q"``: the names of each option, and ``=`` for one that has a value.
         """
         names = {name: entry for entry in known.split() for name in entry.rstrip("=").split(",")}
-        options, operands, words = {}, [], list(self.argv[1:])
+        options = {}
+        operands = []
+        words = list(self.argv[1:])
         while words:
             word = words.pop(0)
             if word == "--":

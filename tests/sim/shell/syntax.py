@@ -36,7 +36,8 @@ def parse(text):
 
 class Parser:
     def __init__(self, text):
-        self.text, self.at = text, 0
+        self.text = text
+        self.at = 0
 
     def fail(self, expected):
         raise NotPlayed(f"sh: expected {expected} at {self.text[self.at : self.at + 40]!r}")
@@ -122,7 +123,8 @@ class Parser:
         return ("redirected", command, redirections) if redirections else command
 
     def read_if(self):
-        condition, body = self.read_list("then"), self.read_list()
+        condition = self.read_list("then")
+        body = self.read_list()
         if self.accept("elif"):
             return ("if", condition, body, self.read_if())
         self.accept("else")
@@ -130,7 +132,8 @@ class Parser:
 
     def read_for(self):
         self.peek()
-        name, words = self.match(PARAMETER)[0], [(("parameter", True, "@", "", ()),)]
+        name = self.match(PARAMETER)[0]
+        words = [(("parameter", True, "@", "", ()),)]
         if self.accept("in"):
             words = []
             while self.is_at_word():
@@ -142,7 +145,8 @@ class Parser:
 
     def read_case(self):
         self.peek()
-        word, branches = self.read_word(), []
+        word = self.read_word()
+        branches = []
         self.expect("in")
         self.skip_lines()
         while not self.accept("esac"):
@@ -157,7 +161,9 @@ class Parser:
         return ("case", word, branches)
 
     def read_simple(self):
-        assignments, words, redirections = [], [], []
+        assignments = []
+        words = []
+        redirections = []
         while True:
             if redirection := self.read_redirection():
                 redirections.append(redirection)
@@ -183,14 +189,16 @@ class Parser:
     # ------------------------------------------------------------------- words
 
     def read_word(self, ends=WORD_ENDS, is_quoted=False):
-        parts, text = [], self.text
+        parts = []
+        text = self.text
         while self.at < len(text) and (letter := text[self.at]) not in ends:
             self.at += 1
             if letter == "\\" and (not is_quoted or text[self.at] in '$`"\\\n'):
                 self.at += 1
                 parts += [("text", True, text[self.at - 1])] * (text[self.at - 1] != "\n")
             elif letter == "'" and not is_quoted:
-                start, self.at = self.at, text.index("'", self.at) + 1
+                start = self.at
+                self.at = text.index("'", self.at) + 1
                 parts.append(("text", True, text[start : self.at - 1]))
             elif letter == '"':
                 parts += self.read_word('"', True) or [("text", True, "")]
@@ -216,7 +224,8 @@ class Parser:
             return ("arithmetic", is_quoted, *found.groups())
         if opening == "(":
             return ("output", is_quoted, self.read_list(")"))
-        name, modifier = self.match(PARAMETER), self.match(MODIFIER)
+        name = self.match(PARAMETER)
+        modifier = self.match(MODIFIER)
         if not name or not modifier:
             self.fail("a parameter")
         word = self.read_word("}", is_quoted and modifier[0][-1:] in "-+")

@@ -170,7 +170,9 @@ def run_grep(call):
     )
     matches = getattr(re.compile(pattern), "fullmatch" if "x" in options else "search")
     shows_names = bool(names[1:]) or "r" in options
-    names, status, has_failed = names or ["-"], 1, False
+    names = names or ["-"]
+    status = 1
+    has_failed = False
     for name in names:
         if "r" in options and os.path.isdir(call.path(name)):
             inner = sorted(os.listdir(call.path(name)))
@@ -200,7 +202,8 @@ def run_sed(call):
     options, (script, *names) = call.parse_options("n i")
     if SED_COMMAND.sub("", script):
         raise NotPlayed(f"sed: {script}")
-    commands, lines = SED_COMMAND.findall(script), []
+    commands = SED_COMMAND.findall(script)
+    lines = []
     for text in call.read(*names).splitlines():
         line = text
         for delimiter, pattern, replacement, flags, deleted in commands:

@@ -28,7 +28,8 @@ def expand_pattern(shell, word):
 
 def expand_fields(shell, words):
     """Return the arguments that words stand for."""
-    fields, pieces = [], []
+    fields = []
+    pieces = []
     for piece in (piece for word in words for piece in (*_expand(shell, word, splits=True), BREAK)):
         if piece is not BREAK:
             pieces.append(piece)

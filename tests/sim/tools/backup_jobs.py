@@ -27,7 +27,9 @@ class View(Disk):
 
     def __init__(self, image):
         super().__init__(image.size, image.records)
-        self.image, self.path, self.data_clusters = image, image.path, image.data_clusters
+        self.image = image
+        self.path = image.path
+        self.data_clusters = image.data_clusters
 
     def give_up(self):
         """Show the disk as it is from now on, as QEMU does once it no longer keeps what is overwritten."""
@@ -40,8 +42,11 @@ class BackupJob:
     operation = "backup"
 
     def __init__(self, qemu, order, exports):
-        self.qemu, self.order, self.socket = qemu, order, Socket(qemu.process)
-        self.targets, self.socket.exports = tuple(disk.get("name") for disk in order.iter("disk")), exports
+        self.qemu = qemu
+        self.order = order
+        self.socket = Socket(qemu.process)
+        self.targets = tuple(disk.get("name") for disk in order.iter("disk"))
+        self.socket.exports = exports
         self._views = [view for view, _bitmaps in exports.values()]
         self._paths = [order.find("server").get("socket"), *(each.get("file") for each in order.iter("scratch"))]
         qemu.node.files.put(self._paths[0], self.socket)
@@ -86,11 +91,15 @@ def _find_whole_bitmap(qemu, target, name):
 
 @call(virDomain, step=True)
 def backupBegin(domain, xml, checkpoint_xml, _flags):
-    qemu, order, exports = domain.wait_for_job(allowed=()), ElementTree.fromstring(xml), {}
+    qemu = domain.wait_for_job(allowed=())
+    order = ElementTree.fromstring(xml)
+    exports = {}
     if checkpoint_xml or order.get("mode") != "pull":
         raise NotPlayed(f"the backup {xml}")
     for element in order.iter("disk"):
-        target, since, scratch = element.get("name"), element.get("incremental"), element.find("scratch").get("file")
+        target = element.get("name")
+        since = element.get("incremental")
+        scratch = element.find("scratch").get("file")
         if target not in qemu.disks:
             raise libvirtError("CONFIG_UNSUPPORTED", f"no disk named '{target}'")
         if qemu.disks[target].mirror:
@@ -120,7 +129,8 @@ class virDomainCheckpoint(Handle):
     """Each checkpoint has one bitmap of its own name on each of its disks."""
 
     def __init__(self, domain, name):
-        self._domain, self.label = domain, name
+        self._domain = domain
+        self.label = name
         self.connection = domain.connection
 
     def resolve(self):
@@ -160,8 +170,10 @@ def checkpointLookupByName(domain, name):
 @_on_handle
 @call(virDomain, step=True)
 def checkpointCreateXML(domain, xml, flags):
-    qemu, checkpoint = domain.wait_for_job(), ElementTree.fromstring(xml)
-    name, targets = checkpoint.findtext("name"), [disk.get("name") for disk in checkpoint.iter("disk")]
+    qemu = domain.wait_for_job()
+    checkpoint = ElementTree.fromstring(xml)
+    name = checkpoint.findtext("name")
+    targets = [disk.get("name") for disk in checkpoint.iter("disk")]
     for target in targets:
         if target not in qemu.disks:
             raise libvirtError("CONFIG_UNSUPPORTED", f"no disk named '{target}'")
@@ -236,7 +248,8 @@ def _merge_bitmaps(qemu, arguments):
 
 @monitor_command("block-export-add")
 def _add_export(qemu, arguments):
-    image, job = _find_node(qemu, arguments["node-name"]), _find_job(qemu)
+    image = _find_node(qemu, arguments["node-name"])
+    job = _find_job(qemu)
     if job is None:
         raise ImageError("NBD server not running")
     job.socket.exports[arguments["name"]] = (image, {name: image.find_bitmap(name) for name in arguments["bitmaps"]})
@@ -251,7 +264,8 @@ def _remove_export(qemu, arguments):
 
 def _find_root_node(qemu, name):
     """Return an image that no job stands on."""
-    image, held = _find_node(qemu, name), getattr(qemu.job, "targets", ())
+    image = _find_node(qemu, name)
+    held = getattr(qemu.job, "targets", ())
     if any(disk.image is image and (disk.mirror or target in held) for target, disk in qemu.disks.items()):
         raise ImageError("Need a root block node")
     return image
@@ -263,7 +277,8 @@ def _transaction(qemu, arguments):
     for action in arguments["actions"]:
         if action["type"] != "blockdev-snapshot-internal-sync":
             raise NotPlayed(f"QEMU's monitor: {action}")
-        node, name = action["data"]["device"], action["data"]["name"]
+        node = action["data"]["device"]
+        name = action["data"]["name"]
         image = _find_root_node(qemu, node)
         if image.format != "qcow2":
             raise ImageError(
@@ -279,7 +294,8 @@ def _transaction(qemu, arguments):
 
 @monitor_command("blockdev-snapshot-delete-internal-sync")
 def _remove_snapshot(qemu, arguments):
-    node, name = arguments["device"], arguments["name"]
+    node = arguments["device"]
+    name = arguments["name"]
     image = _find_root_node(qemu, node)
     if not image.find_snapshot(name):
         raise ImageError(f"Snapshot with id 'null' and name '{name}' does not exist on device '{node}'")

@@ -13,8 +13,11 @@ from kvmha.tools.pacemaker import cib as product_cib
 FEATURES = "3.16.1"
 FOLDER = "/var/lib/pacemaker/cib"
 
-PENDING, DONE, TIMED_OUT, ERROR = -1, 0, 2, 4
-"""The status of an operation (enum pcmk_exec_status)."""
+# The status of an operation (enum pcmk_exec_status).
+PENDING = -1
+DONE = 0
+TIMED_OUT = 2
+ERROR = 4
 
 copyreg.pickle(etree._Element, lambda element: (parse, (etree.tostring(element),)))
 
@@ -54,7 +57,8 @@ def digest(parameters):
 
 class Cib:
     def __init__(self, text):
-        self.root, self._texts = product_cib.parse_tree(text), {}
+        self.root = product_cib.parse_tree(text)
+        self._texts = {}
 
     @property
     def version(self):
@@ -68,7 +72,8 @@ class Cib:
         self._texts = {}
 
     def replace(self, root):
-        self.root, self._texts = root, {}
+        self.root = root
+        self._texts = {}
 
     @property
     def text(self):
@@ -152,7 +157,8 @@ class Cib:
         task = action.task
         if task.startswith("reload"):
             task = "start" if result.status == DONE else "monitor"
-        key, last = f"{action.resource}_{task}_{action.interval_ms}", f"{action.resource}_last_0"
+        key = f"{action.resource}_{task}_{action.interval_ms}"
+        last = f"{action.resource}_last_0"
         has_failed = result.status != PENDING and (result.status != DONE or result.rc != action.target_rc)
         is_migration = task in ("migrate_to", "migrate_from")
         names = [key if is_migration or action.interval_ms else last]

@@ -36,9 +36,11 @@ class Synapse:
 
     def __init__(self, element):
         self.element = element.find("action_set")[0]
-        self.id, self.priority = self.element.get("id"), int(element.get("priority", 0))
+        self.id = self.element.get("id")
+        self.priority = int(element.get("priority", 0))
         self.inputs = [trigger[0].get("id") for trigger in element.iterfind("inputs/trigger")]
-        self.node, self.task = self.element.get("on_node"), self.element.get("operation")
+        self.node = self.element.get("on_node")
+        self.task = self.element.get("operation")
         self.attributes = dict(self.element.find("attributes").attrib)
         self.is_migration = self.task in ("migrate_to", "migrate_from")
         self.busy_nodes = ()
@@ -66,9 +68,15 @@ class Controller:
     """The coordinator of a partition."""
 
     def __init__(self, partition):
-        self.partition, self.world = partition, partition.world
-        self.settings, self.waiting, self.running, self.confirmed = {}, [], {}, set()
-        self.abort_priority, self.is_due, self._rechecks = 0, False, 0
+        self.partition = partition
+        self.world = partition.world
+        self.settings = {}
+        self.waiting = []
+        self.running = {}
+        self.confirmed = set()
+        self.abort_priority = 0
+        self.is_due = False
+        self._rechecks = 0
         self.failed_fencings = Counter()
 
     def is_busy(self):
@@ -80,13 +88,15 @@ class Controller:
         self.world.after(0, self._advance)
 
     def _schedule(self):
-        self.is_due, self.abort_priority = False, 0
+        self.is_due = False
+        self.abort_priority = 0
         if not self.partition.can_act():
             return
         text = self.partition.cib.text_to_read
         self.settings, synapses = plan(text, time_options(text, self.world))
         self.partition.members[0].node.files.tell_watches("/var/lib/pacemaker/pengine/pe-input.last")
-        self.waiting, self.confirmed = list(synapses), set()
+        self.waiting = list(synapses)
+        self.confirmed = set()
         interval = parse_interval_ms(self.partition.cib.find_property("cluster-recheck-interval", "15min")) / 1000
         by_rule = int(self.settings.get("recheck-by", 0)) - self.world.wall_clock()
         self._job_limit = int(self.partition.cib.find_property("node-action-limit", "0")) or JOBS
@@ -151,7 +161,8 @@ class Controller:
             self.world.note(f"the fencing of {lost} waits for {synapse.task} {synapse.action.resource}")
 
     def _fire(self, synapse):
-        partition, task = self.partition, synapse.task
+        partition = self.partition
+        task = synapse.task
         member = partition.find_member(synapse.node)
         if synapse.element.tag == "pseudo_event":
             self.confirm(synapse)

@@ -13,8 +13,12 @@ class Corosync:
     """The daemon of one node. Other parts of the node hear of ``membership_changed``."""
 
     def __init__(self, node):
-        self.node, self.is_running, self.members, self.is_quorate = node, False, (), False
-        self._due, self.is_pair = None, False
+        self.node = node
+        self.is_running = False
+        self.members = ()
+        self.is_quorate = False
+        self._due = None
+        self.is_pair = False
         self.voter = None
         """The daemon of a quorum device, while it is registered."""
         self.device_votes = 0
@@ -23,7 +27,9 @@ class Corosync:
         if self.is_running:
             return
         self.reload()
-        self.is_running, self.members, self.is_quorate = True, (), False
+        self.is_running = True
+        self.members = ()
+        self.is_quorate = False
         self.waits_for_all = self.has_wait_for_all
         self.process = self.node.add_process(("/usr/sbin/corosync", "-f"))
         self._adopt()
@@ -31,7 +37,8 @@ class Corosync:
 
     def reload(self):
         conf = corosync_conf.parse(self.node.files.read(corosync_conf.PATH).decode())
-        totem, quorum = conf.section("totem"), conf.section("quorum")
+        totem = conf.section("totem")
+        quorum = conf.section("quorum")
         self.cluster = totem.value("cluster_name")
         self.ids = {node.value("name"): node.value("nodeid") for node in conf.section("nodelist").all("node")}
         self.expected = len(self.ids)
@@ -55,7 +62,10 @@ class Corosync:
             self.node.world.network_changed()
 
     def power_off(self):
-        self.is_running, self.members, self.is_quorate, self._due = False, (), False, None
+        self.is_running = False
+        self.members = ()
+        self.is_quorate = False
+        self._due = None
         self.device_votes = 0
 
     def _reaches(self, node):
@@ -104,7 +114,8 @@ class Corosync:
 
     def _adopt(self, seen=None):
         self._seen = seen or ((self.node.name, self.node.boots, self.process.pid),)
-        self._due, before = None, self.members
+        self._due = None
+        before = self.members
         self.members = tuple(name for name, _boot, _pid in self._seen)
         if set(self.members) - set(before):
             self.expected = max(self.expected, len(self.members))
@@ -123,7 +134,8 @@ class Corosync:
 
     def count_votes(self):
         daemons = self.peers()
-        expected, waits = max(each.expected for each in daemons), all(each.waits_for_all for each in daemons)
+        expected = max(each.expected for each in daemons)
+        waits = all(each.waits_for_all for each in daemons)
         for daemon in daemons:
             daemon.expected = expected
             daemon.device_votes = daemon._ask_device()
@@ -156,7 +168,8 @@ def quorumtool(process):
         raise NotPlayed(process.argv)
     flags = {"2Node": daemon.is_pair, "Quorate": daemon.is_quorate, "WaitForAll": daemon.has_wait_for_all}
     flags["Qdevice"] = daemon.voter is not None
-    own, count = daemon.node.name, len(daemon.members)
+    own = daemon.node.name
+    count = len(daemon.members)
     print(
         f"Quorum information\n------------------\nNodes:            {count}\nNode ID:          {daemon.ids[own]}\n"
         f"Ring ID:          1.d\nQuorate:          {'Yes' if daemon.is_quorate else 'No'}\n\n"

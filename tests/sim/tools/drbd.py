@@ -34,7 +34,9 @@ class Drbd:
     """The module of a node's kernel, with its resources by name."""
 
     def __init__(self, node):
-        self.node, self.replicas, self.log = node, {}, []
+        self.node = node
+        self.replicas = {}
+        self.log = []
         node.files.put(drbd_configuration.PATH, 'include "drbd.d/global_common.conf";\ninclude "drbd.d/*.res";\n')
         node.files.put("/etc/drbd.d/global_common.conf", "global { usage-count no; }\ncommon { }\n")
 
@@ -89,7 +91,8 @@ class Drbd:
             state = state.replace("Connecting", "WFConnection")
             lines.append(f"{replica.minor:2}: cs:{state} ro:{replica.role}/{replica.peer_role} ds:{disks}")
             if replica.progress:
-                (left, total), verb = replica.progress, "verified" if "Verify" in state else "sync'ed"
+                (left, total) = replica.progress
+                verb = "verified" if "Verify" in state else "sync'ed"
                 lines.append(f"\t[>...] {verb}: {100 - 100 * left / total:.1f}% ({left >> 10}/{total >> 10})K")
         return "\n".join(lines) + "\n"
 
@@ -169,7 +172,10 @@ def _attach(replica, resource):
     disk = INCONSISTENT if not metadata.is_consistent else CONSISTENT if metadata.was_up_to_date else OUTDATED
     if disk == CONSISTENT and (metadata.is_peer_outdated or replica.fencing == "dont-care"):
         disk = UP_TO_DATE
-    replica.metadata, replica.size, replica.disk, metadata.size = metadata, size, disk, size
+    replica.metadata = metadata
+    replica.size = size
+    replica.disk = disk
+    metadata.size = size
     if replica.peer:
         drbd_connection.negotiate(replica)
     else:
@@ -258,7 +264,8 @@ def _invalidate(replica):
 
 
 def _format_events(replica, *, statistics):
-    name, peer = f"name:{replica.name}", "peer-node-id:0 conn-name:peer" if replica.net else "peer-node-id:0"
+    name = f"name:{replica.name}"
+    peer = "peer-node-id:0 conn-name:peer" if replica.net else "peer-node-id:0"
     yield f"resource {name} role:{replica.role} suspended:{'fencing' if replica.is_suspended else 'no'}"
     yield f"connection {name} {peer} connection:{replica.connection} role:{replica.peer_role}"
     if replica.device:
@@ -326,7 +333,8 @@ CHANGES = {
 
 @program("drbdadm")
 def drbdadm(process):
-    node, words = process.node, [word for word in process.argv[1:] if word != "--"]
+    node = process.node
+    words = [word for word in process.argv[1:] if word != "--"]
     if words[-1] == "sh-nop":
         options = dict(zip(words[:-1:2], words[1::2]))
         drbd_configuration.read(node, added=options["--config-to-test"], excluded=options.get("--config-to-exclude"))

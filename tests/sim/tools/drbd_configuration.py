@@ -63,7 +63,8 @@ def _list_files(node, path):
 @functools.cache
 def _parse_statements(text):
     """Return the words of each statement, and the statements in its braces."""
-    levels, words = [[]], []
+    levels = [[]]
+    words = []
     for token in re.findall(r'#.*|"[^"]*"|[{};]|[^\s{};]+', text):
         if token in ("{", ";"):
             levels[-1].append((tuple(words), []))
@@ -80,7 +81,9 @@ def _parse_statements(text):
 
 @functools.cache
 def _parse(text):
-    statements, resources, taken = _parse_statements(text), {}, set()
+    statements = _parse_statements(text)
+    resources = {}
+    taken = set()
     common = [statement for words, inside in statements if words[0] == "common" for statement in inside]
     for (kind, *name), inside in statements:
         if kind != "resource":

@@ -49,9 +49,11 @@ def ping(replica):
 
 def lose(replica, *, gives_up=False, **state):
     """End a replica's connection, or its attempt at one. Unless it gives up it looks for its peer again."""
-    peer, was_heard = replica.peer, replica.reaches_peer
+    peer = replica.peer
+    was_heard = replica.reaches_peer
     state.setdefault("peer_disk", replica.peer_disk if replica.peer_disk in (INCONSISTENT, OUTDATED) else UNKNOWN)
-    net, replica.lost_at = None if gives_up else replica.net, replica.world.clock
+    net = None if gives_up else replica.net
+    replica.lost_at = replica.world.clock
     replica.change(peer=None, net=net, peer_role="Unknown", replication="Off", progress=None, **state)
     replica.world.note(f"{replica.node.name}: {replica.name} is {replica.connection}")
     if replica.is_exposed:
@@ -125,7 +127,8 @@ def _meet(one, other):
             lose(side)
             return
     for side in (one, other):
-        side.connections, side.discards_data = side.connections + 1, False
+        side.connections = side.connections + 1
+        side.discards_data = False
     one.world.note(f"{one.name}: {one.node.name} and {other.node.name} are connected")
     _join(one, other, verdict)
 
@@ -184,11 +187,13 @@ def _join(one, other, verdict):
         one, other = other, one
     size = min((side.size for side in (one, other) if side.lower), default=0)
     if verdict:
-        disks, seen = (UP_TO_DATE, min(other.disk, OUTDATED)), CONSISTENT if other.disk > INCONSISTENT else INCONSISTENT
+        disks = (UP_TO_DATE, min(other.disk, OUTDATED))
+        seen = CONSISTENT if other.disk > INCONSISTENT else INCONSISTENT
         states = ("WFBitMapS", "WFBitMapT")
     else:
         disks = [UP_TO_DATE if side.disk > INCONSISTENT else side.disk for side in (one, other)]
-        seen, states = disks[1], ("Established", "Established")
+        seen = disks[1]
+        states = ("Established", "Established")
     if abs(verdict) == 2:
         one.metadata.bitmap.add(0, size)
     one.change(peer=other, peer_role=other.role, disk=disks[0], peer_disk=seen, replication=states[0], size=size)
@@ -226,7 +231,8 @@ def _resync(source, target):
     base = source.metadata.base
     source.metadata.replace_base(base + RESYNC_STEP if base not in (0, NEW) else source.draw_generation())
     source.change(replication="SyncSource", peer_disk=INCONSISTENT)
-    target.metadata.current, target.metadata.base = source.metadata.base, 0
+    target.metadata.current = source.metadata.base
+    target.metadata.base = 0
     if not is_allowed(target, "before-resync-target"):
         return
     target.change(replication="SyncTarget", disk=INCONSISTENT)
@@ -240,7 +246,8 @@ def _resync(source, target):
 
 def _work_through(one, other, bitmap, goes_on):
     """Yield the ranges of a bitmap in parts, each after its time, for as long as the connection lasts."""
-    total, rate = bitmap.size, other.disk_options["resync-rate"]
+    total = bitmap.size
+    rate = other.disk_options["resync-rate"]
     while bitmap.ranges:
         one.progress = other.progress = (bitmap.size, total)
         one.world.sleep(max(total / (int(rate[:-1]) * UNITS[rate[-1]]), one.world.part(Pace).resync_s) / PARTS)
@@ -253,7 +260,8 @@ def _work_through(one, other, bitmap, goes_on):
 
 def _finish_resync(source, target):
     source.metadata.replace_base(0)
-    target.metadata.current, target.metadata.history = source.metadata.current, source.metadata.history
+    target.metadata.current = source.metadata.current
+    target.metadata.history = source.metadata.history
     for side in (source, target):
         side.change(replication="Established", disk=UP_TO_DATE, peer_disk=UP_TO_DATE, progress=None)
     source.world.note(f"{source.name}: {target.node.name} has caught up")
@@ -277,7 +285,8 @@ def start_verify(replica):
 
 
 def _verify(one, other):
-    connections, unread = one.connections, Bitmap()
+    connections = one.connections
+    unread = Bitmap()
 
     def goes_on():
         one.world.wait_until(lambda: not one.peer or one.reaches_peer)

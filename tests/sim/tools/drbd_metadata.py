@@ -8,10 +8,13 @@ NEW = 4
 RESYNC_STEP = 1 << 48
 """What each resynchronisation adds to the generation from which the bitmap counts."""
 
-BIT, EXTENT = 4096, 4 << 20
-"""Bytes for a bit of the bitmap, and for an entry of the activity log."""
+# Bytes for a bit of the bitmap, and for an entry of the activity log.
+BIT = 4096
+EXTENT = 4 << 20
 
-SPLIT_BRAIN, OLD_SPLIT_BRAIN, UNRELATED = "split brain", "split brain of unknown extent", "unrelated data"
+SPLIT_BRAIN = "split brain"
+OLD_SPLIT_BRAIN = "split brain of unknown extent"
+UNRELATED = "unrelated data"
 
 
 class Bitmap:
@@ -25,14 +28,16 @@ class Bitmap:
         return sum(end - start for start, end in self.ranges)
 
     def add(self, start, end):
-        start, end = start - start % BIT, end + -end % BIT
+        start = start - start % BIT
+        end = end + -end % BIT
         touched = [each for each in self.ranges if each[0] <= end and start <= each[1]]
         merged = min([start, *(each[0] for each in touched)]), max([end, *(each[1] for each in touched)])
         self.ranges = sorted([merged, *(each for each in self.ranges if each not in touched)])
 
     def take(self, size):
         """Clear about so many bytes at the beginning, and return their ranges."""
-        taken, size = [], size + -size % BIT
+        taken = []
+        size = size + -size % BIT
         while self.ranges and size > 0:
             start, end = self.ranges.pop(0)
             if end - start > size:
@@ -46,10 +51,14 @@ class Metadata:
     """The generations, flags, bitmap and activity log of a replica."""
 
     def __init__(self):
-        self.current, self.base, self.history = NEW, 0, (0, 0)
+        self.current = NEW
+        self.base = 0
+        self.history = (0, 0)
         self.is_consistent = self.was_up_to_date = self.was_primary = self.was_connected = False
         self.is_peer_outdated = self.has_crashed = self.shows_crash = False
-        self.size, self.bitmap, self.active_extents = 0, Bitmap(), set()
+        self.size = 0
+        self.bitmap = Bitmap()
+        self.active_extents = set()
 
     def begin_generation(self, number):
         self.current, self.base = number, self.current

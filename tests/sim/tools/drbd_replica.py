@@ -20,7 +20,8 @@ MAJOR = 147
 DISKLESS, INCONSISTENT, OUTDATED, UNKNOWN, CONSISTENT, UP_TO_DATE = range(6)
 DISK_STATES = ("Diskless", "Inconsistent", "Outdated", "DUnknown", "Consistent", "UpToDate")
 
-PRIMARY, SECONDARY = "Primary", "Secondary"
+PRIMARY = "Primary"
+SECONDARY = "Secondary"
 
 STARTING = ("WFBitMapS", "WFBitMapT")
 """The states of replication in which the handlers before a resynchronisation run."""
@@ -35,16 +36,25 @@ class Replica:
     """A resource in the kernel of one node. It is the content of its device, as a Disk is."""
 
     def __init__(self, module, name):
-        self.module, self.node, self.world, self.name = module, module.node, module.node.world, name
+        self.module = module
+        self.node = module.node
+        self.world = module.node.world
+        self.name = name
         self.minor = self.device = None
-        self.role, self.disk, self.size, self.writes = SECONDARY, DISKLESS, 0, 0
+        self.role = SECONDARY
+        self.disk = DISKLESS
+        self.size = 0
+        self.writes = 0
         self.lower = self.metadata_disk = self.metadata = None
         self.disk_options = {}
         self.net = None
         """The options of its connection and both addresses; None while it is StandAlone."""
-        self.peer, self.connections = None, 0
-        """The other side while this one takes itself for connected, and how often that was so."""
-        self.peer_role, self.peer_disk, self.replication = "Unknown", UNKNOWN, "Off"
+        # The other side while this one takes itself for connected, and how often that was so.
+        self.peer = None
+        self.connections = 0
+        self.peer_role = "Unknown"
+        self.peer_disk = UNKNOWN
+        self.replication = "Off"
         self.lost_at = -1.0
         self.progress = None
         """Bytes that are left and bytes in all, of a resynchronisation or verification."""
@@ -97,7 +107,9 @@ class Replica:
 
     def change(self, **state):
         """Take a new state, with all that follows from it."""
-        was_exposed, peer_disk, role = self.is_exposed, self.peer_disk, self.role
+        was_exposed = self.is_exposed
+        peer_disk = self.peer_disk
+        role = self.role
         self.__dict__.update(state)
         if self.fencing == "resource-and-stonith" and self.is_exposed and not was_exposed:
             self.is_suspended = True
@@ -106,7 +118,8 @@ class Replica:
         if had_peer and is_alone and PRIMARY in (self.role, self.peer_role) and self.disk == UP_TO_DATE:
             self.needs_generation |= not self.metadata.base
         if self.is_suspended and (self.peer or self.peer_disk <= OUTDATED):
-            self.is_suspended, self.needs_generation = False, self.needs_generation and not self.peer
+            self.is_suspended = False
+            self.needs_generation = self.needs_generation and not self.peer
         if self.needs_generation and not self.is_suspended:
             self.begin_generation()
         if self.metadata:
@@ -122,9 +135,11 @@ class Replica:
 
     def _write_flags(self):
         metadata = self.metadata
-        metadata.is_consistent, metadata.was_up_to_date = self.disk > INCONSISTENT, self.disk > OUTDATED
+        metadata.is_consistent = self.disk > INCONSISTENT
+        metadata.was_up_to_date = self.disk > OUTDATED
         metadata.was_primary = self.role == PRIMARY or (self.peer_role == PRIMARY and self.peer_disk == DISKLESS)
-        metadata.was_connected, metadata.is_peer_outdated = bool(self.peer), self.peer_disk in (INCONSISTENT, OUTDATED)
+        metadata.was_connected = bool(self.peer)
+        metadata.is_peer_outdated = self.peer_disk in (INCONSISTENT, OUTDATED)
         # The disk hears of the end of a crash only with the next change.
         metadata.shows_crash = metadata.has_crashed
         metadata.has_crashed &= not self.disk == self.peer_disk == UP_TO_DATE
@@ -149,11 +164,13 @@ class Replica:
         self.world.wait_until(lambda: self.replication != "WFBitMapT")
         if self.role == PRIMARY:
             return
-        state, is_forced = {}, False
+        state = {}
+        is_forced = False
         for _ in range(4):
             reason = self._why_not_primary(**{"disk": self.disk, "peer_disk": self.peer_disk, **state})
             if reason == NO_DATA and force and self.disk != DISKLESS:
-                state["disk"], is_forced = UP_TO_DATE, True
+                state["disk"] = UP_TO_DATE
+                is_forced = True
             elif reason == NO_DATA and self.disk == CONSISTENT:
                 if self.fence_peer():
                     state["disk"] = UP_TO_DATE
@@ -190,7 +207,8 @@ class Replica:
             return False
         if self.fencing == "dont-care":
             return True
-        connections, code = self.connections, self.call_handler("fence-peer")
+        connections = self.connections
+        code = self.call_handler("fence-peer")
         if connections == self.connections:
             if code in (3, 4, 7) or (code == 5 and self.disk == UP_TO_DATE):
                 self.change(peer_disk=INCONSISTENT if code == 3 else OUTDATED)

@@ -27,12 +27,17 @@ class Action:
     """What the scheduler wants an agent to do."""
 
     def __init__(self, node, resource, agent, task, attributes):
-        self.node, self.resource, self.agent, self.task, self.attributes = node, resource, agent, task, attributes
+        self.node = node
+        self.resource = resource
+        self.agent = agent
+        self.task = task
+        self.attributes = attributes
         self.meta = {key[9:]: value for key, value in attributes.items() if key.startswith("CRM_meta_")}
         self.parameters = {
             key: value for key, value in attributes.items() if not key.startswith(("CRM_meta_", "crm_f"))
         }
-        self.interval_ms, self.target_rc = int(self.meta.get("interval", 0)), int(self.meta.get("op_target_rc", 0))
+        self.interval_ms = int(self.meta.get("interval", 0))
+        self.target_rc = int(self.meta.get("op_target_rc", 0))
         self.timeout = int(self.meta.get("timeout", 20000)) / 1000
 
     def command(self):
@@ -49,7 +54,12 @@ class Action:
 
 class Result:
     def __init__(self, call, at, rc=193, status=PENDING, reason="", took=0.0):
-        self.call, self.at, self.rc, self.status, self.reason, self.took = call, at, rc, status, reason, took
+        self.call = call
+        self.at = at
+        self.rc = rc
+        self.status = status
+        self.reason = reason
+        self.took = took
 
 
 @functools.cache
@@ -67,15 +77,24 @@ class Call:
     """An action on this node; a recurring one is run again and again."""
 
     def __init__(self, action, number, report):
-        self.action, self.number, self.report = action, number, report
-        self.is_cancelled, self.last_result = False, None
-        self.seen_changes, self.idle_intervals = -1, 0
+        self.action = action
+        self.number = number
+        self.report = report
+        self.is_cancelled = False
+        self.last_result = None
+        self.seen_changes = -1
+        self.idle_intervals = 0
 
 
 class Executor:
     def __init__(self, node):
-        self.node, self.world, self.is_running = node, node.world, True
-        self.queues, self.recurring, self.devices, self._calls = {}, [], set(), 0
+        self.node = node
+        self.world = node.world
+        self.is_running = True
+        self.queues = {}
+        self.recurring = []
+        self.devices = set()
+        self._calls = 0
 
     def submit(self, action, report):
         """Run an action; ``report(action, result)`` gets its result, and each other result of a recurring one."""
@@ -106,7 +125,8 @@ class Executor:
                 self._run(call)
 
     def _run(self, call):
-        call.began, action = self.world.clock, call.action
+        call.began = self.world.clock
+        action = call.action
         if action.agent["class"] == "stonith":
             target = self.world.find_node(action.parameters.get("ip", ""))
             if (action.task == "start" or action.interval_ms) and target and not target.has_controller:
@@ -118,7 +138,8 @@ class Executor:
             return
         argv, env = action.command()
         process = call.process = self.node.spawn(argv, env=env)
-        process.action, call.has_timed_out = action, False
+        process.action = action
+        call.has_timed_out = False
         process.on_end.append(functools.partial(self._ended, call))
         self.world.after(action.timeout, self._time_out, call, call.began)
 
@@ -139,7 +160,9 @@ class Executor:
             self._finish(call, process.rc if status == DONE else 1, status, reason[:127])
 
     def _finish(self, call, rc, status, reason=""):
-        queue, action, took = self.queues[call.action.resource], call.action, self.world.clock - call.began
+        queue = self.queues[call.action.resource]
+        action = call.action
+        took = self.world.clock - call.began
         queue.remove(call)
         following = queue[:1]
         if (rc, status) != call.last_result and not (call.is_cancelled and call.last_result):
@@ -147,7 +170,8 @@ class Executor:
             call.report(action, Result(call.number, self.world.wall_clock() - took, rc, status, reason, took))
         if action.interval_ms:
             if call.seen_changes != self.world.changes:
-                call.seen_changes, call.idle_intervals = self.world.changes, 0
+                call.seen_changes = self.world.changes
+                call.idle_intervals = 0
             self.world.after(action.interval_ms / 1000, self._repeat, call)
         for waiting in following:
             self._run(waiting)

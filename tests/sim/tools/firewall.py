@@ -12,7 +12,8 @@ class Firewall:
     """The table of a drill on one node, which a boot forgets."""
 
     def __init__(self, node):
-        self.node, self.has_table = node, False
+        self.node = node
+        self.has_table = False
         self.blocked_devices = frozenset()
         """The addresses of the fence devices that the node does not reach."""
         self.rejects_migrations = False

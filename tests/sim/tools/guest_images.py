@@ -13,7 +13,8 @@ library("guestfs", None)
 @program("xorriso")
 def xorriso(process):
     """Write the files one after the other: no guest reads them."""
-    files, argv = process.node.files, process.argv
+    files = process.node.files
+    argv = process.argv
     try:
         content = b"".join(files.read(word.partition("=")[2]) for word in argv[argv.index("-graft-points") + 1 :])
         files.get(argv[argv.index("-o") + 1]).content = content

@@ -10,7 +10,9 @@ from tests.sim.tools import images
 
 def parse_options(words, flags=(), valued=()):
     """Return the options by name, and the other words. An option that is repeated has its values in ``NAME...``."""
-    options, rest, words = {}, [], list(words)
+    options = {}
+    rest = []
+    words = list(words)
     while words:
         word = words.pop(0)
         name, equals, value = word.partition("=")
@@ -55,5 +57,6 @@ def open_named(process, name, image_format, *, share=False, excludes=(), **how):
         if options.get("offset") == 0:
             return _open_first_slice(process, options, share=share, excludes=excludes, **how)
         name, image_format, backing = _parse_layer(options)
-        share, how = share or options.get("force-share", False), {"backing": backing, **how}
+        share = share or options.get("force-share", False)
+        how = {"backing": backing, **how}
     return images.open_image(process, name, image_format, share=share, excludes=excludes, **how)

@@ -16,8 +16,9 @@ CLUSTER = 64 << 10
 
 NFS_LEASE_S = 90.0
 
-WRITE, RESIZE = "write", "resize"
-"""QEMU's permissions, of which each is a lock on a byte of the file."""
+# QEMU's permissions, of which each is a lock on a byte of the file.
+WRITE = "write"
+RESIZE = "resize"
 
 FROM_HEADER = "as the header names it"
 
@@ -51,7 +52,9 @@ class Qcow2:
     TABLE = 3 * CLUSTER
 
     def __init__(self, size, backing="", backing_format=""):
-        self.disk, self.backing, self.backing_format = Disk(size), backing, backing_format
+        self.disk = Disk(size)
+        self.backing = backing
+        self.backing_format = backing_format
         self.clusters = set()
         """The numbers of those that were written, and so hide the backing file."""
         self.bitmaps = {}
@@ -68,7 +71,8 @@ class Qcow2:
         return (5 + len(self.clusters)) * CLUSTER if self.clusters else self.TABLE + 8
 
     def read(self, offset, count):
-        backing, kind = self.backing.encode(), self.backing_format.encode()
+        backing = self.backing.encode()
+        kind = self.backing_format.encode()
         fields = (b"QFI\xfb", 3, 528 * bool(backing), len(backing), 16, self.disk.size, 0, 1, self.TABLE)
         header = struct.pack(">4sIQIIQIIQ", *fields).ljust(96, b"\0") + struct.pack(">IIQ", 4, 112, 0)
         header += struct.pack(">II", 0xE2792ACA, len(kind)) + kind if kind else b""
@@ -86,16 +90,22 @@ class Bitmap:
     """The clusters that were written since some moment."""
 
     def __init__(self, clusters=(), *, is_persistent=False, is_recording=True):
-        self.is_broken, self.clusters = clusters is None, set(clusters or ())
-        self.is_persistent, self.is_recording = is_persistent, is_recording
+        self.is_broken = clusters is None
+        self.clusters = set(clusters or ())
+        self.is_persistent = is_persistent
+        self.is_recording = is_recording
 
 
 class Lock:
     """What an open image does with its file, and what it lets nobody else do."""
 
     def __init__(self, process, needs, excludes, is_on_server):
-        self.process, self.needs, self.excludes, self._is_on_server = process, needs, excludes, is_on_server
-        self._boot, self._lease_end = process.node.boots, 0.0
+        self.process = process
+        self.needs = needs
+        self.excludes = excludes
+        self._is_on_server = is_on_server
+        self._boot = process.node.boots
+        self._lease_end = 0.0
         process.on_end.append(self._note_end)
 
     def _note_end(self, process):
@@ -128,8 +138,15 @@ class Image:
 
     def __init__(self, node, path, image_format, backing=FROM_HEADER):
         """``backing`` is None, or the arguments of the image below; without a format it is guessed."""
-        self.node, self.path, self.process, self.bitmaps, self._lock = node, path, None, {}, None
-        self.can_write, self._needs, self._excludes, self._holds_bitmaps = True, (), (), False
+        self.node = node
+        self.path = path
+        self.process = None
+        self.bitmaps = {}
+        self._lock = None
+        self.can_write = True
+        self._needs = ()
+        self._excludes = ()
+        self._holds_bitmaps = False
         try:
             self.entry = node.files.get(path)
         except OSError as error:
@@ -142,7 +159,8 @@ class Image:
             raise NotPlayed(f"images of the format {self.format}")
         if self.format == "qcow2" and not is_qcow2:
             raise ImageError("Image is not in qcow2 format")
-        self.qcow2, self.backing = self.entry.content if self.format == "qcow2" else None, None
+        self.qcow2 = self.entry.content if self.format == "qcow2" else None
+        self.backing = None
         if backing == FROM_HEADER:
             backing = self.backing_path and (self.backing_path, self.qcow2.backing_format)
         try:
@@ -173,7 +191,8 @@ class Image:
         """What a guest sees; a caller that keeps them makes a copy."""
         if self.backing is None:
             return self._disk.records
-        below, own = self.backing.records.items(), self.qcow2.clusters
+        below = self.backing.records.items()
+        own = self.qcow2.clusters
         return {at: record for at, record in below if at // CLUSTER not in own and at < self.size} | self._disk.records
 
     @property
@@ -199,8 +218,12 @@ class Image:
             except OSError as error:
                 raise ImageError(f"Could not open '{self.path}': {error.strerror}") from None
         if self.qcow2:
-            needs, excludes = (WRITE, RESIZE) if write else (), (WRITE, RESIZE)
-        self.process, self.can_write, self._needs, self._excludes = process, write, needs, excludes
+            needs = (WRITE, RESIZE) if write else ()
+            excludes = (WRITE, RESIZE)
+        self.process = process
+        self.can_write = write
+        self._needs = needs
+        self._excludes = excludes
         self._open_file = (self.node.files.real_path(self.path), os.O_RDWR if write else os.O_RDONLY)
         process.open_files.append(self._open_file)
         if self.backing:
@@ -219,7 +242,8 @@ class Image:
             raise
         self._holds_bitmaps = bool(self.qcow2) and self.can_write
         for name, clusters in self.qcow2.bitmaps.items() if self._holds_bitmaps else ():
-            self.bitmaps[name], self.qcow2.bitmaps[name] = Bitmap(clusters, is_persistent=True), None
+            self.bitmaps[name] = Bitmap(clusters, is_persistent=True)
+            self.qcow2.bitmaps[name] = None
 
     def unlock(self):
         """Store the bitmaps in the file, and leave it to others."""
@@ -231,7 +255,8 @@ class Image:
                     self._touch()
         if self._lock in getattr(self.entry, "image_locks", ()):
             self.entry.image_locks.remove(self._lock)
-        self._lock, self._holds_bitmaps = None, False
+        self._lock = None
+        self._holds_bitmaps = False
         if self.backing:
             self.backing.unlock()
 
@@ -341,7 +366,8 @@ class Image:
     def apply_snapshot(self, number):
         self._begin_change()
         _name, size, records, clusters = self.qcow2.snapshots[number]
-        self.qcow2.disk, self.qcow2.clusters = Disk(size, records), set(clusters)
+        self.qcow2.disk = Disk(size, records)
+        self.qcow2.clusters = set(clusters)
 
 
 def open_image(

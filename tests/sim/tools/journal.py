@@ -22,7 +22,11 @@ class JournalStream:
     """The output of a service. Its lines are part of the world's story too, but for those that a timer repeats."""
 
     def __init__(self, node, unit, identifier):
-        self.node, self.unit, self.identifier, self.rest, self.holders = node, unit, identifier, b"", 0
+        self.node = node
+        self.unit = unit
+        self.identifier = identifier
+        self.rest = b""
+        self.holders = 0
 
     def write(self, data):
         *lines, self.rest = (self.rest + data).split(b"\n")
@@ -80,7 +84,9 @@ def journalctl(process):
     matches += [f"_SYSTEMD_UNIT={complete_name(options['unit'])}"] if "unit" in options else []
     if options.get("output") not in ("json", "cat"):
         raise NotPlayed(" ".join(process.argv))
-    log, since, count = process.node.log, float(options.get("since", "@0").removeprefix("@")), options.get("lines")
+    log = process.node.log
+    since = float(options.get("since", "@0").removeprefix("@"))
+    count = options.get("lines")
 
     def show(entries, count=None):
         chosen = [

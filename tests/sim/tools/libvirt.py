@@ -74,9 +74,13 @@ class virConnect(Handle):
 
     def __init__(self, node, *, is_read_only=False, path="libvirt"):
         self.path = path
-        self.node, self.world, self.daemon = node, node.world, node.part(Libvirtd)
-        self.process, self.is_read_only = node.world.process, is_read_only
-        self._start, self._is_closed = self.daemon.starts, False
+        self.node = node
+        self.world = node.world
+        self.daemon = node.part(Libvirtd)
+        self.process = node.world.process
+        self.is_read_only = is_read_only
+        self._start = self.daemon.starts
+        self._is_closed = False
 
     @property
     def connection(self):
@@ -106,10 +110,12 @@ class virConnect(Handle):
 
 
 def open(uri, *, is_read_only=False):
-    here, address = current.process.node, urlsplit(uri)
+    here = current.process.node
+    address = urlsplit(uri)
     if not address.scheme.startswith("qemu") or address.path != "/system":
         raise NotPlayed(f"libvirt at {uri}")
-    world, name = here.world, address.hostname
+    world = here.world
+    name = address.hostname
     node = world.find_node(name) if name else here
     if node is None:
         raise libvirtError("SYSTEM_ERROR", f"Unable to resolve address '{name}': Name or service not known", "RPC")
@@ -129,7 +135,10 @@ openReadOnly = functools.partial(open, is_read_only=True)
 
 class virDomain(Handle):
     def __init__(self, connection, domain):
-        self.connection, self.label, self._uuid, self._number = connection, domain.name, domain.uuid, domain.number
+        self.connection = connection
+        self.label = domain.name
+        self._uuid = domain.uuid
+        self._number = domain.number
 
     def resolve(self):
         domain = self.connection.daemon.domains.get(self._uuid)
@@ -254,7 +263,8 @@ def _wait_for_start(domain):
 
 @call(virConnect, step=True)
 def createXML(connection, xml, flags=0):
-    daemon, client = connection.daemon, connection.process if flags & VIR.DOMAIN_START_AUTODESTROY else None
+    daemon = connection.daemon
+    client = connection.process if flags & VIR.DOMAIN_START_AUTODESTROY else None
     request = StartRequest(daemon, xml, client, is_paused=bool(flags & VIR.DOMAIN_START_PAUSED))
     connection.world.wait_until(lambda: request not in daemon.requests)
     connection.reach()

@@ -71,7 +71,9 @@ class libvirtError(Exception):
 
     def __init__(self, kind, message, origin="QEMU"):
         super().__init__(kind, message, origin)
-        self.kind, self.message, self.origin = kind, message, origin
+        self.kind = kind
+        self.message = message
+        self.origin = origin
 
     def __str__(self):
         return f"{PREFIXES[self.kind]}: {self.message}" if self.kind in PREFIXES else self.message

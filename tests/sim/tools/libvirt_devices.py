@@ -34,7 +34,8 @@ def release_interface(qemu, interface):
 
 @call(virDomain, step=True)
 def updateDeviceFlags(domain, xml, flags):
-    qemu, new = domain.wait_for_job(), libvirt_xml.parse(xml)
+    qemu = domain.wait_for_job()
+    new = libvirt_xml.parse(xml)
     if new.tag == "interface":
         old = qemu.definition.find(f"devices/interface/mac[@address='{new.find('mac').get('address')}']/..")
         _check_bridge(domain, new)
@@ -48,7 +49,8 @@ def updateDeviceFlags(domain, xml, flags):
             raise libvirtError("OPERATION_FAILED", f"timed out waiting to open tray of '{target}'")
         if target in qemu.disks:
             qemu.disks.pop(target).image.close()
-    old.attrib, old[:] = new.attrib, list(new)
+    old.attrib = new.attrib
+    old[:] = list(new)
     if new.tag == "disk":
         qemu.add_disk(old)
     domain.write_status()

@@ -13,18 +13,25 @@ from tests.sim.tools.qemu import Habits
 
 MIB = 1 << 20
 
-PARTS, PART_S, UNPLUG_S = 2, 0.4, 0.1
-"""The parts of a copy, the least time for each, and the time that a guest takes to release a disk."""
+# The parts of a copy, the least time for each, and the time that a guest takes to release a disk.
+PARTS = 2
+PART_S = 0.4
+UNPLUG_S = 0.1
 
-COPY, BACKUP = 2, 5
-"""virDomainBlockJobType."""
+# virDomainBlockJobType.
+COPY = 2
+BACKUP = 5
 
 
 class Mirror:
     """The copy of a disk. QEMU passes the guest's writes on to it, but not its flushes (bdrv_mirror_top_flush)."""
 
     def __init__(self, qemu, disk, element, bytes_s):
-        self.qemu, self.disk, self.element, self.done, self._unflushed = qemu, disk, element, 0, []
+        self.qemu = qemu
+        self.disk = disk
+        self.element = element
+        self.done = 0
+        self._unflushed = []
         self.image, self.index = qemu.open_image(element, element.get("format"))
         disk.element.append(element)
         disk.mirror = self
@@ -65,7 +72,8 @@ class Mirror:
         self._unflushed.append((offset, data))
 
     def flush(self):
-        writes, self._unflushed = self._unflushed, []
+        writes = self._unflushed
+        self._unflushed = []
         try:
             for offset, data in writes:
                 self.image.write(offset, data)
@@ -83,9 +91,11 @@ class Mirror:
 
     def pivot(self):
         self.flush()
-        disk, old = self.disk, self.disk.image
+        disk = self.disk
+        old = self.disk.image
         if disk.mirror is self:
-            disk.image, disk.index = self.image, self.index
+            disk.image = self.image
+            disk.index = self.index
             disk.element.set("type", self.element.get("type"))
             disk.element.find("driver").set("type", self.image.format)
             replaced = {tag: self.element.find(tag) for tag in ("source", "backingStore")}
@@ -136,8 +146,11 @@ def blockResize(domain, target, size, flags):
 @call(virDomain, step=True)
 def blockCopy(domain, target, xml, parameters, flags):
     assert flags & VIR.DOMAIN_BLOCK_COPY_REUSE_EXT
-    qemu, new = domain.wait_for_job(), libvirt_xml.complete_disk(libvirt_xml.parse(xml))
-    disk, path, image_format = _find_disk(qemu, target), find_path(new), new.find("driver").get("type")
+    qemu = domain.wait_for_job()
+    new = libvirt_xml.complete_disk(libvirt_xml.parse(xml))
+    disk = _find_disk(qemu, target)
+    path = find_path(new)
+    image_format = new.find("driver").get("type")
     if disk.mirror:
         raise libvirtError("BLOCK_COPY_ACTIVE", f"disk '{target}' already in active block job")
     if _is_backed_up(qemu, target):
@@ -195,7 +208,8 @@ def blockJobAbort(domain, target, flags):
 @call(virDomain, step=True)
 def attachDeviceFlags(domain, xml, flags):
     assert flags == VIR.DOMAIN_AFFECT_LIVE
-    qemu, device = domain.wait_for_job(), libvirt_xml.parse(xml)
+    qemu = domain.wait_for_job()
+    device = libvirt_xml.parse(xml)
     plugs = {"disk": _plug_disk, "memory": _plug_memory, "interface": libvirt_devices.plug_interface}
     if device.tag not in plugs:
         raise NotPlayed(f"plugging in {xml}")
@@ -218,8 +232,11 @@ def _plug_disk(domain, disk):
 
 
 def _plug_memory(domain, module):
-    definition, size, slot = domain.definition, module.find("target/size"), module.find("address").get("slot")
-    size.text, size.attrib["unit"] = str(libvirt_xml.read_kib(size)), "KiB"
+    definition = domain.definition
+    size = module.find("target/size")
+    slot = module.find("address").get("slot")
+    size.text = str(libvirt_xml.read_kib(size))
+    size.attrib["unit"] = "KiB"
     if int(definition.findtext("memory")) + int(size.text) > int(definition.findtext("maxMemory", "0")):
         message = f"Attaching memory device with size '{size.text}' would exceed domain's maxMemory config"
         raise libvirtError("CONFIG_UNSUPPORTED", message, "DOMAIN")

@@ -33,7 +33,8 @@ def state(domain):
 
 @call(virDomain)
 def info(domain):
-    definition, cpus = domain.definition, domain.definition.find("vcpu")
+    definition = domain.definition
+    cpus = domain.definition.find("vcpu")
     memory = [int(definition.findtext(tag)) for tag in ("memory", "currentMemory")]
     busy_ns = int((domain.world.clock - domain.qemu.process.started_at) * 1e7) if domain.qemu else 0
     return [state(domain)[0], *memory, int(cpus.get("current", cpus.text)), busy_ns]
@@ -128,12 +129,14 @@ def metadata(domain, _kind, uri, _flags):
 @call(virDomain, step=True)
 def setMetadata(domain, _kind, xml, key, uri, _flags):
     definition = domain.wait_for_job(asks_qemu=False).definition
-    holder, old = libvirt_xml.ensure(definition, "metadata"), _find_metadata(definition, uri)
+    holder = libvirt_xml.ensure(definition, "metadata")
+    old = _find_metadata(definition, uri)
     if old is not None:
         holder.remove(old)
     if xml:
         element = libvirt_xml.parse(xml)
-        element.tag, element.attrib = f"{key}:{element.tag}", {f"xmlns:{key}": uri, **element.attrib}
+        element.tag = f"{key}:{element.tag}"
+        element.attrib = {f"xmlns:{key}": uri, **element.attrib}
         holder.append(element)
     definition.remove(holder)
     if len(holder):

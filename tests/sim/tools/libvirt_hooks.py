@@ -7,7 +7,8 @@ from tests.sim.programs import installed
 from tests.sim.tools import libvirt_xml
 from tests.sim.tools.libvirt_constants import libvirtError
 
-HOOK, HANDLER = "/etc/libvirt/hooks/qemu.d/kvmha", "/usr/lib/kvmha/libvirt-hook"
+HOOK = "/etc/libvirt/hooks/qemu.d/kvmha"
+HANDLER = "/usr/lib/kvmha/libvirt-hook"
 
 
 @installed

@@ -49,8 +49,13 @@ class Outgoing:
 
     def __init__(self, domain, flags, path):
         self.path = path
-        self.domain, self.qemu, self.world, self.flags = domain, domain.qemu, domain.world, flags
-        self.copy, self.parts, self.began_at = None, None, self.world.clock
+        self.domain = domain
+        self.qemu = domain.qemu
+        self.world = domain.world
+        self.flags = flags
+        self.copy = None
+        self.parts = None
+        self.began_at = self.world.clock
         self.is_aborted = self.was_running = self.is_handed_over = False
         self.seconds = self.world.part(Pace).migration_s
         self.part_count = max(round(self.seconds / PART_S), 2)
@@ -71,7 +76,8 @@ class Outgoing:
     def client_lost(self):
         """End the job. A guest that was handed over stays paused: nobody knows whether the target runs it."""
         if self.qemu.job is self:
-            self.domain.client, self.qemu.job = None, None
+            self.domain.client = None
+            self.qemu.job = None
 
     def prepare(self, target):
         """Start the copy on the target."""
@@ -107,14 +113,17 @@ class Outgoing:
         # To pause, QEMU waits for the writes that are under way.
         self.world.wait_until(lambda: not self.qemu.is_held)
         self._check_progress()
-        self.parts, self.was_running = self.part_count, self.domain.state == "running"
+        self.parts = self.part_count
+        self.was_running = self.domain.state == "running"
         if self.was_running:
             self.qemu.pause("postmigrate")
             self.domain.set_state("paused", "migration")
         self.qemu.release_disks()
         self.copy.take_system(self.qemu)
         # The guest's system is in the copy only once that is told to run it.
-        self.is_live, self.copy.is_live, self.is_handed_over = self.copy.is_live, False, True
+        self.is_live = self.copy.is_live
+        self.copy.is_live = False
+        self.is_handed_over = True
         self.phase = "perform3_done"
         self.domain.write_status()
 
@@ -148,7 +157,8 @@ class Outgoing:
         except libvirtError:
             self.drop_copy(target)
             raise
-        self.copy.is_live, self.qemu.is_live = self.is_live, False
+        self.copy.is_live = self.is_live
+        self.qemu.is_live = False
         self.arriving.client, self.arriving.completed_job = None, {**self.count(), "type": 3, "operation": 4}
         self.copy.job = None
         self.world.note(f"{self.domain.name}: has migrated to {self.copy.node.name}")
@@ -190,7 +200,8 @@ class Outgoing:
 
 
 def _refuse_to_begin(domain, target, flags):
-    qemu, node = domain.wait_for_job(()), domain.node
+    qemu = domain.wait_for_job(())
+    node = domain.node
     if target.node is node:
         raise libvirtError("INTERNAL_ERROR", f"Attempt to migrate guest to the same host {node.name}")
     if domain.client:

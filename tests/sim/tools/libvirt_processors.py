@@ -23,7 +23,9 @@ class Processor:
     """A part of a node. A test may change it while the node runs no guest."""
 
     def __init__(self, _node):
-        self.model, self.vendor, self.more = "Westmere", "Intel", {"hypervisor", "pclmuldq"}
+        self.model = "Westmere"
+        self.vendor = "Intel"
+        self.more = {"hypervisor", "pclmuldq"}
 
     def format_capabilities(self):
         """Return the element ``<cpu>`` of the domain capabilities."""
@@ -60,6 +62,7 @@ def baseline(texts, *, expands):
     cpus = sorted((_read(libvirt_xml.parse(text)) for text in texts), key=lambda cpu: len(MODELS[cpu[0]]))
     if len({vendor for _model, vendor, _features in cpus} - {None}) > 1:
         raise libvirtError("OPERATION_FAILED", "CPU vendors do not match", "CPU")
-    (model, vendor, _), common = cpus[0], frozenset.intersection(*(features for _model, _vendor, features in cpus))
+    (model, vendor, _) = cpus[0]
+    common = frozenset.intersection(*(features for _model, _vendor, features in cpus))
     inner = _format(model, vendor, common if expands else common - MODELS[model], MODELS[model] - common)
     return f"<cpu mode='custom' match='exact'>{inner}</cpu>"

@@ -17,7 +17,9 @@ class virStoragePool(Handle):
     """A transient pool of the type dir; the daemon keeps its folder by its name."""
 
     def __init__(self, connection, name):
-        self.connection, self.label, self.files = connection, name, connection.node.files
+        self.connection = connection
+        self.label = name
+        self.files = connection.node.files
         self.folder = connection.daemon.pools[name]
 
     def resolve(self):
@@ -28,7 +30,9 @@ class virStoragePool(Handle):
 
 class virStorageVol(Handle):
     def __init__(self, pool, name):
-        self.connection, self.files, self.label = pool.connection, pool.files, os.path.join(pool.folder, name)
+        self.connection = pool.connection
+        self.files = pool.files
+        self.label = os.path.join(pool.folder, name)
 
     def resolve(self):
         self.file = self.files.find(self.label)
@@ -42,7 +46,9 @@ class virStream(Handle):
     label = ""
 
     def __init__(self, connection):
-        self.connection, self.file, self.at = connection, None, 0
+        self.connection = connection
+        self.file = None
+        self.at = 0
 
     def resolve(self):
         return self
@@ -50,8 +56,11 @@ class virStream(Handle):
 
 @call(virConnect)
 def storagePoolCreateXML(connection, xml, flags):
-    pool, pools, files = libvirt_xml.parse(xml), connection.daemon.pools, connection.node.files
-    name, folder = pool.findtext("name"), os.path.normpath(pool.findtext("target/path"))
+    pool = libvirt_xml.parse(xml)
+    pools = connection.daemon.pools
+    files = connection.node.files
+    name = pool.findtext("name")
+    folder = os.path.normpath(pool.findtext("target/path"))
     if name in pools:
         raise libvirtError("OPERATION_FAILED", f"pool '{name}' already exists", "STORAGE")
     for other in (other for other, path in pools.items() if path == folder):
@@ -99,7 +108,8 @@ def info(pool):
 @call(virStoragePool)
 def createXML(pool, xml, _flags):
     description = libvirt_xml.parse(xml)
-    volume, size = virStorageVol(pool, description.findtext("name")), int(description.findtext("capacity"))
+    volume = virStorageVol(pool, description.findtext("name"))
+    size = int(description.findtext("capacity"))
     pool.connection.step(f"create {volume.label}")
     pool.connection.reach()
     if pool.files.find(volume.label):
@@ -119,7 +129,9 @@ def delete(volume, _flags):
 
 
 def _connect(volume, stream, offset):
-    stream.file, stream.at, stream.label = volume.file, offset, volume.label
+    stream.file = volume.file
+    stream.at = offset
+    stream.label = volume.label
     return 0
 
 

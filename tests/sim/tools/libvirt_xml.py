@@ -28,8 +28,10 @@ _QUOTES = {"'": "&apos;", '"': "&quot;"}
 
 def parse(xml):
     """Return the tree of a text, with prefixes as parts of the names. Raises libvirtError."""
-    builder, parser = TreeBuilder(), expat.ParserCreate()
-    parser.StartElementHandler, parser.EndElementHandler = builder.start, builder.end
+    builder = TreeBuilder()
+    parser = expat.ParserCreate()
+    parser.StartElementHandler = builder.start
+    parser.EndElementHandler = builder.end
     parser.CharacterDataHandler = builder.data
     try:
         parser.Parse(xml, True)
@@ -100,7 +102,8 @@ def read_domain(xml, seed):
     if domain.find("memory") is None:
         raise libvirtError("XML_ERROR", "Memory size must be specified via <memory> or in the <numa> configuration")
     for size in (*domain.findall("memory"), *domain.findall("currentMemory"), *domain.findall("maxMemory")):
-        size.text, size.attrib["unit"] = str(read_kib(size)), "KiB"
+        size.text = str(read_kib(size))
+        size.attrib["unit"] = "KiB"
     ensure(domain, "currentMemory", domain.findtext("memory"), unit="KiB")
     ensure(domain, "vcpu", "1", placement="static")
     system = ensure(ensure(domain, "os"), "type", "hvm", arch="x86_64", machine="pc")

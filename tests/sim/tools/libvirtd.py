@@ -12,13 +12,16 @@ from tests.sim.tools.libvirt_constants import libvirtError, refused_by_qemu
 from tests.sim.tools.links import Links
 from tests.sim.tools.qemu import AGENT_CHANNEL, PLAIN, MonitorSocket, Qemu
 
-STATUS_FOLDER, DEFINITIONS_FOLDER, LOG_FOLDER = "/run/libvirt/qemu", "/etc/libvirt/qemu", "/var/log/libvirt/qemu"
+STATUS_FOLDER = "/run/libvirt/qemu"
+DEFINITIONS_FOLDER = "/etc/libvirt/qemu"
+LOG_FOLDER = "/var/log/libvirt/qemu"
 
 CHANNEL_FOLDER = "/var/lib/libvirt/qemu/channel/target"
 
 SOCKET = "/run/libvirt/libvirt-sock"
 
-START_S, JOB_WAIT_S = 0.5, 30.0
+START_S = 0.5
+JOB_WAIT_S = 30.0
 
 WARNING = "<!--\nWARNING: THIS IS AN AUTO-GENERATED FILE.\n-->\n\n"
 
@@ -31,9 +34,16 @@ class Domain:
     """A domain of a daemon. ``state`` and ``reason`` are words of the status file."""
 
     def __init__(self, daemon, name, uuid):
-        self.daemon, self.node, self.world, self.name, self.uuid = daemon, daemon.node, daemon.world, name, uuid
-        self.config, self.qemu, self.number = None, None, -1
-        self.state, self.reason = "shutoff", "unknown"
+        self.daemon = daemon
+        self.node = daemon.node
+        self.world = daemon.world
+        self.name = name
+        self.uuid = uuid
+        self.config = None
+        self.qemu = None
+        self.number = -1
+        self.state = "shutoff"
+        self.reason = "unknown"
         self.client = None
         """The process whose end destroys the guest, or ends its migration."""
         self.ends_with_client = self.reboots = self.is_starting = False
@@ -86,13 +96,15 @@ class Domain:
     # ------------------------------------------------------------------- files
 
     def log(self, text):
-        path, files = f"{LOG_FOLDER}/{self.name}.log", self.node.files
+        path = f"{LOG_FOLDER}/{self.name}.log"
+        files = self.node.files
         stamp = time.strftime("%Y-%m-%d %H:%M:%S.000+0000", time.gmtime(self.world.wall_clock()))
         log = files.find(path) or files.put(path, b"", 0o600)
         log.write(log.size, f"{stamp}: {text}\n".encode())
 
     def set_state(self, state, reason):
-        self.state, self.reason = state, reason
+        self.state = state
+        self.reason = reason
         self.write_status()
 
     def write_status(self):
@@ -192,7 +204,8 @@ class Domain:
 
     def bind_to_client(self, process, *, ends_with_client, path="libvirt"):
         self.client_path = path
-        self.client, self.ends_with_client = process, ends_with_client
+        self.client = process
+        self.ends_with_client = ends_with_client
         process.on_end.append(self.daemon.notice_lost_clients)
 
     # ---------------------------------------------------------- what QEMU tells
@@ -207,7 +220,8 @@ class Domain:
     def qemu_powered_off(self, qemu):
         if not self.daemon.is_running:
             return
-        reboots, self.reboots = self.reboots, False
+        reboots = self.reboots
+        self.reboots = False
         if qemu.definition.findtext("on_reboot" if reboots else "on_poweroff") == "restart":
             qemu.reset()
             self.set_state("running", "booted")
@@ -225,8 +239,14 @@ class Domain:
         self.node.part(Links).unplug(self.name)
         for path in (f"{STATUS_FOLDER}/{self.name}.xml", f"{STATUS_FOLDER}/{self.name}.pid", self.folder):
             self.node.files.remove(path)
-        self.qemu, self.number, self.state, self.reason = None, -1, "shutoff", reason
-        self.client, self.reboots, self.is_starting, self.completed_job = None, False, False, None
+        self.qemu = None
+        self.number = -1
+        self.state = "shutoff"
+        self.reason = reason
+        self.client = None
+        self.reboots = False
+        self.is_starting = False
+        self.completed_job = None
         self.forget_if_unused()
 
 
@@ -235,7 +255,10 @@ class StartRequest:
 
     def __init__(self, daemon, xml, client, *, is_paused):
         """The guest ends with the process ``client``, if there is one."""
-        self.daemon, self.xml, self.client, self.is_paused = daemon, xml, client, is_paused
+        self.daemon = daemon
+        self.xml = xml
+        self.client = client
+        self.is_paused = is_paused
         self.domain = self.error = None
         daemon.requests.append(self)
         daemon.world.after(daemon.read_s, self._begin)
@@ -261,16 +284,24 @@ class Libvirtd:
     """The daemon. Guests outlive its ``stop``; ``is_stuck`` makes it take calls, and answer none."""
 
     def __init__(self, node):
-        self.node, self.world, self.domains, self.pools = node, node.world, {}, {}
-        self.is_running, self.is_stuck, self.starts, self.last_number = False, False, 0, 0
-        self.requests, self.read_s = [], 0.05
+        self.node = node
+        self.world = node.world
+        self.domains = {}
+        self.pools = {}
+        self.is_running = False
+        self.is_stuck = False
+        self.starts = 0
+        self.last_number = 0
+        self.requests = []
+        self.read_s = 0.05
         for folder in (DEFINITIONS_FOLDER, LOG_FOLDER, "/var/lib/libvirt/images", "/var/lib/libvirt/qemu"):
             node.files.make_folders(folder)
         node.files.put("/etc/libvirt/qemu.conf", "", 0o600)
         node.files.put(libvirt_xml.EMULATOR, "", 0o755)
 
     def boot(self):
-        self.last_number, self.is_stuck = 0, False
+        self.last_number = 0
+        self.is_stuck = False
         self.start()
         for domain in list(self.domains.values()):
             if self.node.files.find(domain.autostart_path):
@@ -286,7 +317,8 @@ class Libvirtd:
 
     def start(self):
         """Start the daemon, which finds what has become of its guests."""
-        self.is_running, self.starts = True, self.starts + 1
+        self.is_running = True
+        self.starts = self.starts + 1
         self.node.files.put(SOCKET, b"")
         self.node.files.make_folders(STATUS_FOLDER)
         for domain in list(self.domains.values()):
@@ -298,7 +330,9 @@ class Libvirtd:
                 domain.qemu_powered_off(domain.qemu)
 
     def stop(self):
-        self.is_running, self.pools, self.requests = False, {}, []
+        self.is_running = False
+        self.pools = {}
+        self.requests = []
         self.node.files.remove(SOCKET)
 
     def is_busy(self):
@@ -327,7 +361,8 @@ class Libvirtd:
 
     def add_domain(self, definition, *, must_be_inactive):
         """Return the domain of a definition, a new one if need be. Raises libvirtError."""
-        name, uuid = definition.findtext("name"), definition.findtext("uuid")
+        name = definition.findtext("name")
+        uuid = definition.findtext("uuid")
         for other in self.domains.values():
             if (other.uuid == uuid) != (other.name == name):
                 verb = "is already defined" if other.uuid == uuid else "already exists"

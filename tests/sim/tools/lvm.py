@@ -10,7 +10,9 @@ from tests.sim.files import Device, Link, error
 from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.tools.block_devices import LiveFile, is_open
 
-MAJOR, EXTENT, CHUNK = 253, 4 << 20, 64 << 10
+MAJOR = 253
+EXTENT = 4 << 20
+CHUNK = 64 << 10
 
 FAILED = 5
 """The exit code of a command that LVM has understood and not carried out."""
@@ -20,8 +22,13 @@ class ThinPool:
     """A pool from which thin volumes get their blocks."""
 
     def __init__(self, name, size):
-        self.name, self.size, self.zeroes_blocks, self.volumes = name, size, True, []
-        self.last_block, self.metadata_snapshot, self.sector_size = 0, None, 512
+        self.name = name
+        self.size = size
+        self.zeroes_blocks = True
+        self.volumes = []
+        self.last_block = 0
+        self.metadata_snapshot = None
+        self.sector_size = 512
         self.has_status = False
         """LVM makes the device NAME-tpool with the first volume."""
 
@@ -38,10 +45,15 @@ class ThinVolume(Disk):
 
     def __init__(self, name, pool, size, tags):
         super().__init__(size)
-        self.name, self.pool, self.tags = name, pool, set(tags)
+        self.name = name
+        self.pool = pool
+        self.tags = set(tags)
         self.thin_id = max((volume.thin_id for volume in pool.volumes), default=0) + 1
         self.blocks = {}
-        self.origin, self.is_writable, self.is_skipped, self.device = "", True, False, None
+        self.origin = ""
+        self.is_writable = True
+        self.is_skipped = False
+        self.device = None
         self.is_attached = False
         """Whether DRBD has it open."""
         pool.volumes.append(self)
@@ -72,7 +84,9 @@ class Lvm:
     """The thin pools and volumes of a node, by their names with the volume group's."""
 
     def __init__(self, node):
-        self.node, self.pools, self.volumes = node, {}, {}
+        self.node = node
+        self.pools = {}
+        self.volumes = {}
 
     def add_pool(self, name, size):
         """Do what an administrator does with vgcreate and lvcreate --type thin-pool."""
@@ -145,7 +159,9 @@ def mapper_path(name):
 
 def _parse(process, flags=(), with_value=()):
     """Return the node's LVM, the values of each option, and the other arguments."""
-    options, names, words = {}, [], iter(process.argv[1:])
+    options = {}
+    names = []
+    words = iter(process.argv[1:])
     for word in words:
         option, has_value, value = word.partition("=")
         if option in flags or option in with_value:
@@ -231,8 +247,10 @@ def vgs(process):
 def lvcreate(process):
     values = ("--virtualsize", "--addtag", "--name", "--setactivationskip", "--permission")
     lvm, options, (source,) = _parse(process, ("--thin", "--snapshot"), values)
-    group, own_name = lvm.require_group(source), options["--name"][0].rpartition("/")[2]
-    name, tags = f"{group}/{own_name}", options.get("--addtag", ())
+    group = lvm.require_group(source)
+    own_name = options["--name"][0].rpartition("/")[2]
+    name = f"{group}/{own_name}"
+    tags = options.get("--addtag", ())
     if "--snapshot" in options and source not in lvm.volumes:
         raise Exit(FAILED, f"  Snapshot origin LV {source.partition('/')[2]} not found in Volume group {group}.")
     if "--thin" in options and source not in lvm.pools:
@@ -242,7 +260,9 @@ def lvcreate(process):
     if "--snapshot" in options:
         origin = lvm.volumes[source]
         volume = ThinVolume(name, origin.pool, origin.size, tags)
-        volume.records, volume.blocks, volume.origin = dict(origin.records), dict(origin.blocks), source
+        volume.records = dict(origin.records)
+        volume.blocks = dict(origin.blocks)
+        volume.origin = source
         volume.is_skipped = options.get("--setactivationskip") != ["n"]
     else:
         volume = ThinVolume(name, lvm.pools[source], _parse_size(options["--virtualsize"][0]), tags)
@@ -274,7 +294,8 @@ def lvextend(process):
     size = _parse_size(options["--size"][0])
 
     def extend(volume):
-        new, old = size // EXTENT, volume.size // EXTENT
+        new = size // EXTENT
+        old = volume.size // EXTENT
         if new == old:
             raise Exit(FAILED, f"  New size ({new} extents) matches existing size ({old} extents).")
         if new < old:
@@ -308,7 +329,8 @@ def _find_pool(process, path, suffix):
 
 def _format_status(pool):
     """Return the kernel's line for a pool. The real one is out of space only once a write has found none."""
-    used, total = pool.used // CHUNK, pool.size // CHUNK
+    used = pool.used // CHUNK
+    total = pool.size // CHUNK
     mode = "rw" if used < total else "out_of_data_space"
     numbers = f"0 {pool.size // 512} thin-pool 1 102/1024 {used}/{total} - {mode}"
     return f"{mapper_path(pool.name).rpartition('/')[2]}-tpool: {numbers} no_discard_passdown queue_if_no_space - 256\n"
@@ -320,7 +342,8 @@ def dmsetup(process):
         return "".join(_format_status(pool) for pool in process.node.part(Lvm).pools.values() if pool.has_status)
     if process.argv[1] != "message" or process.argv[-1] not in ("reserve_metadata_snap", "release_metadata_snap"):
         raise NotPlayed(process.argv)
-    path, reserves = process.argv[2], process.argv[-1].startswith("reserve")
+    path = process.argv[2]
+    reserves = process.argv[-1].startswith("reserve")
     pool = _find_pool(process, path, "-tpool")
     if reserves == (pool.metadata_snapshot is not None):
         reason = "Device or resource busy" if reserves else "Invalid argument"

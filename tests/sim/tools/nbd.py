@@ -15,7 +15,8 @@ from tests.sim.system_calls import current
 from tests.sim.tools.image_arguments import open_named, parse_options
 from tests.sim.tools.images import CLUSTER, RESIZE, ImageError, list_clusters, open_image
 
-ALLOCATION, BITMAP = "base:allocation", "qemu:dirty-bitmap:"
+ALLOCATION = "base:allocation"
+BITMAP = "qemu:dirty-bitmap:"
 
 
 class Socket(Entry):
@@ -24,7 +25,8 @@ class Socket(Entry):
     kind = stat.S_IFSOCK
 
     def __init__(self, server):
-        self.server, self.clients = server, []
+        self.server = server
+        self.clients = []
         self.exports = {}
         """By name, an image or what behaves like one, and the bitmaps that it offers by their names."""
         self.has_lost_client = False
@@ -37,7 +39,8 @@ class Connection:
         address = urlsplit(uri)
         if address.scheme != "nbd+unix":
             raise NotPlayed(f"NBD at {uri}")
-        self._name, self._process = unquote(address.path[1:]), process
+        self._name = unquote(address.path[1:])
+        self._process = process
         self._socket = process.node.files.find(parse_qs(address.query)["socket"][0])
         if self._socket is None:
             raise ImageError("connect: No such file or directory")
@@ -73,7 +76,10 @@ class ServedImage:
         except ImageError as error:
             raise ImageError(f"Failed to connect to '{path}'{str(error).removeprefix('connect')}") from None
         image = self._connection.image
-        self.path, self.entry, self.size, self.can_write = path, image.entry, image.size, image.can_write
+        self.path = path
+        self.entry = image.entry
+        self.size = image.size
+        self.can_write = image.can_write
         self.records = image.records
 
     def write(self, offset, data):
@@ -89,7 +95,8 @@ class ServedImage:
 
 def make_scratch(process, disk):
     """Return an image with the records of a disk, in a file without a name."""
-    files, path = process.node.files, f"/var/tmp/scratch-{process.pid}"
+    files = process.node.files
+    path = f"/var/tmp/scratch-{process.pid}"
     files.put(path, File(Disk(disk.size, disk.records)))
     image = open_image(process, path, "raw")
     files.remove(path)
@@ -101,7 +108,9 @@ def qemu_nbd(process):
     flags = ("--read-only", "--persistent", "--snapshot")
     valued = ("--object", "--socket", "--cache", "--discard", "--shared")
     options, (name,) = parse_options(process.argv[1:], flags, valued)
-    world, files, socket = process.world, process.node.files, Socket(process)
+    world = process.world
+    files = process.node.files
+    socket = Socket(process)
     try:
         image = open_named(
             process, name, "", write=not {"--read-only", "--snapshot"} & options.keys(), excludes=(RESIZE,)
@@ -141,7 +150,9 @@ class Handle:
     WRITE_S = 0.05
 
     def __init__(self):
-        self._process, self._contexts, self._connection = current.process, [], None
+        self._process = current.process
+        self._contexts = []
+        self._connection = None
 
     def add_meta_context(self, name):
         self._contexts.append(name)
@@ -160,15 +171,21 @@ class Handle:
 
     @_call
     def block_status(self, count, offset, add):
-        image, end = self._connection.image, offset + count
+        image = self._connection.image
+        end = offset + count
         for name in filter(self.can_meta_context, self._contexts):
             if name == ALLOCATION:
-                marked, flags = image.data_clusters, (3, 0)
+                marked = image.data_clusters
+                flags = (3, 0)
             else:
-                marked, flags = self._connection.bitmaps[name.removeprefix(BITMAP)].clusters, (0, 1)
-            entries, position, asked = [], offset, list_clusters(offset, end)
+                marked = self._connection.bitmaps[name.removeprefix(BITMAP)].clusters
+                flags = (0, 1)
+            entries = []
+            position = offset
+            asked = list_clusters(offset, end)
             for cluster in sorted(cluster for cluster in marked if cluster in asked):
-                start, stop = max(cluster * CLUSTER, offset), min((cluster + 1) * CLUSTER, end)
+                start = max(cluster * CLUSTER, offset)
+                stop = min((cluster + 1) * CLUSTER, end)
                 entries += [start - position, flags[0]] * (start > position) + [stop - start, flags[1]]
                 position = stop
             add(name, offset, entries + [end - position, flags[0]] * (end > position), None)
@@ -180,7 +197,8 @@ class Handle:
         return bytearray(self._connection.image.read(offset, count))
 
     def _begin_write(self, offset):
-        image, world = self._connection.image, self._process.world
+        image = self._connection.image
+        world = self._process.world
         if not image.can_write:
             raise ImageError("server does not support write operations: Operation not permitted")
         if world.step(f"NBD: write {image.path} at {offset}"):

@@ -22,7 +22,8 @@ def getent(process):
 @program("ping")
 def ping(process):
     """Packets of any size come through."""
-    world, node = process.world, process.world.find_node(process.argv[-1])
+    world = process.world
+    node = process.world.find_node(process.argv[-1])
     if node is None or not world.can_reach(process.node, node, node.path_by(process.argv[-1], "ssh")):
         world.sleep(1.3)
         raise Exit(1)

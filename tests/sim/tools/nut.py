@@ -12,7 +12,9 @@ class Ups:
     """What one UPS says. The end of its battery is a power cut, which a test makes."""
 
     def __init__(self):
-        self.flags, self.empty_at, self.is_answering = "OL", None, True
+        self.flags = "OL"
+        self.empty_at = None
+        self.is_answering = True
 
 
 class UpsServers(dict):
@@ -22,7 +24,8 @@ class UpsServers(dict):
         self.world = world
 
     def lose_mains(self, name, runtime_s):
-        self[name].flags, self[name].empty_at = "OB LB", self.world.clock + runtime_s
+        self[name].flags = "OB LB"
+        self[name].empty_at = self.world.clock + runtime_s
 
     def restore_mains(self):
         self.update({name: Ups() for name in self})

@@ -19,8 +19,9 @@ JOIN_S = 2.0
 EMPTY = """<cib validate-with="pacemaker-3.9" epoch="0" num_updates="0" admin_epoch="0"><configuration><crm_config/>
 <nodes/><resources/><constraints/></configuration><status/></cib>"""
 
-CONTROLLER, ADMIN = "pacemaker-controld.1", "stonith_admin.1"
-"""Who has asked for a fencing, as in the history of tests/contract/recorded."""
+# Who has asked for a fencing, as in the history of tests/contract/recorded.
+CONTROLLER = "pacemaker-controld.1"
+ADMIN = "stonith_admin.1"
 
 OFFLINE = {"crmd": "offline", "join": "down"}
 
@@ -30,14 +31,22 @@ class Pacemaker:
     """The daemons of one node."""
 
     def __init__(self, node):
-        self.node, self.world, self.is_running, self.partition = node, node.world, False, None
+        self.node = node
+        self.world = node.world
+        self.is_running = False
+        self.partition = None
 
     def start(self):
         if self.is_running:
             return
         stored = self.node.files.find(f"{FOLDER}/cib.xml")
-        self.is_running, self.has_joined, self.wants_stop, self.last_cib = True, False, False, None
-        self.executor, self.orders, self.private_attributes = Executor(self.node), {}, {}
+        self.is_running = True
+        self.has_joined = False
+        self.wants_stop = False
+        self.last_cib = None
+        self.executor = Executor(self.node)
+        self.orders = {}
+        self.private_attributes = {}
         self.saves_cib = True
         self.has_sbd = self.node.part(Sbd).is_running
         self.process = self.node.add_process(("/usr/sbin/pacemakerd",))
@@ -140,8 +149,12 @@ class Partition:
     """Daemons that see each other, with the CIB that they share. The first one is the coordinator."""
 
     def __init__(self, world, cib, members):
-        self.world, self.cib, self.members = world, cib, members
-        self.controller, self.fencings, self._membership = controller.Controller(self), [], None
+        self.world = world
+        self.cib = cib
+        self.members = members
+        self.controller = controller.Controller(self)
+        self.fencings = []
+        self._membership = None
         self.requests = {}
         """By node and action, who waits for the fencing that is under way."""
         for member in members:
@@ -187,7 +200,8 @@ class Partition:
         }
         history = {fencing: None for member in members for fencing in member.partition.fencings}
         self.fencings = sorted(history, key=lambda fencing: fencing[3])
-        partition, configuration = self, newest.cib.root
+        partition = self
+        configuration = newest.cib.root
         if members[0] is not self.members[0] or members[0].partition is not self:
             partition = Partition(self.world, Cib(members[0].last_cib or self.cib.text), list(self.members))
             partition.fencings = list(self.fencings)
@@ -208,16 +222,20 @@ class Partition:
                 partition.controller.fail_actions_of(lost.node.name)
             if lost not in members and not lost.wants_stop:
                 partition.controller.watch_actions(lost.node.name)
-        partition.members, partition._membership = members, None
+        partition.members = members
+        partition._membership = None
         for member in members:
-            member.partition, member.last_cib = partition, None
+            member.partition = partition
+            member.last_cib = None
         return partition
 
     def write_membership(self, corosync):
         membership = (corosync.members, corosync.is_quorate)
         if membership == self._membership:
             return
-        self._membership, cib, root = membership, self.cib, self.cib.root
+        self._membership = membership
+        cib = self.cib
+        root = self.cib.root
         known = root.findall("configuration/nodes/node")
         for name in corosync.members:
             child(root.find("configuration/nodes"), "node", id=corosync.ids[name], uname=name)

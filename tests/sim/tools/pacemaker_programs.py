@@ -17,12 +17,17 @@ from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Action
 from tests.sim.tools.pacemaker import ADMIN, Pacemaker
 
-NOT_CONNECTED, NO_SUCH, TIMED_OUT, INVALID, OLD = 102, 105, 124, 78, 103
+NOT_CONNECTED = 102
+NO_SUCH = 105
+TIMED_OUT = 124
+INVALID = 78
+OLD = 103
 
 
 def connect(process, *, to_write=False):
     """Return the partition of the process's node. A change waits while corosync forms a new membership."""
-    daemon, corosync = process.node.part(Pacemaker), process.node.part(Corosync)
+    daemon = process.node.part(Pacemaker)
+    corosync = process.node.part(Corosync)
     if to_write:
         process.world.wait_until(lambda: not corosync.is_busy())
     if not daemon.is_running:
@@ -54,7 +59,8 @@ def _run_on_configuration(process):
     partition = connect(process, to_write=not reads)
     answer = real_pacemaker.ask(process.argv, without_version(partition.cib.text_on_disk))
     if real_pacemaker.CIB in answer[3]:
-        root, changed = partition.cib.root, parse(answer[3][real_pacemaker.CIB]).find("configuration")
+        root = partition.cib.root
+        changed = parse(answer[3][real_pacemaker.CIB]).find("configuration")
         if format_element(changed) != format_element(root.find("configuration")):
             before = copy.deepcopy(root)
             root.replace(root.find("configuration"), changed)
@@ -75,7 +81,8 @@ def cibadmin(process):
         return _modify_root(process, parse(words[-1]))
     if words[0] != "--query":
         return _run_on_configuration(process)
-    cib, other = connect(process).cib, option(process, "--node")
+    cib = connect(process).cib
+    other = option(process, "--node")
     if other and other not in process.node.part(Corosync).members:
         process.world.sleep(30)
         raise Exit(TIMED_OUT, "Call cib_query failed (-62): Timer expired")
@@ -174,7 +181,8 @@ def crm_attribute(process):
 
 @program("attrd_updater")
 def attrd_updater(process):
-    node, name = option(process, "--node", default=process.node.name), option(process, "--name")
+    node = option(process, "--node", default=process.node.name)
+    name = option(process, "--name")
     members = {each.node.name: each.private_attributes for each in connect(process).members}
     if "--query" in process.argv:
         chosen = members if "--all" in process.argv else {node: members.get(node, {})}
@@ -184,13 +192,15 @@ def attrd_updater(process):
         return "".join(lines)
     if "--private" not in process.argv:
         raise NotPlayed(process.argv)
-    before, members[node][name] = members[node].get(name), option(process, "--update")
+    before = members[node].get(name)
+    members[node][name] = option(process, "--update")
     return process.world.changed() if before != members[node][name] else None
 
 
 @program("crm_resource")
 def crm_resource(process):
-    words, resource = set(process.argv), option(process, "--resource", "-r")
+    words = set(process.argv)
+    resource = option(process, "--resource", "-r")
     if {"--utilization", "--ban", "--clear"} & words:
         return _run_on_configuration(process)
     if "--show-metadata" in words:
@@ -199,7 +209,8 @@ def crm_resource(process):
         pairs = (value.split("=", 1) for name, value in zip(process.argv, process.argv[1:]) if name == "--option")
         agent = [option(process, name) for name in ("--class", "--provider", "--agent")]
         return _call_agent(process, "test", agent, "validate-all", dict(pairs))
-    partition, daemon = connect(process, to_write=True), process.node.part(Pacemaker)
+    partition = connect(process, to_write=True)
+    daemon = process.node.part(Pacemaker)
     if "--wait" in words:
         seconds = float(option(process, "--timeout").rstrip("s"))
         if not process.world.wait_until(lambda: not daemon.partition.controller.is_busy(), seconds):
@@ -242,10 +253,12 @@ def _call_agent(process, resource, agent, task, values):
 def stonith_admin(process):
     if "--metadata" in process.argv:
         return fencing_levels.read_metadata(option(process, "--agent"))
-    partition, results = connect(process, to_write=True), []
+    partition = connect(process, to_write=True)
+    results = []
     if option(process, "--confirm"):
         return partition.note_fencing(option(process, "--confirm"), "off", "a human", ADMIN)
-    action, name = {"--reboot": "reboot", "--fence": "off", "--unfence": "on"}[process.argv[1]], process.argv[2]
+    action = {"--reboot": "reboot", "--fence": "off", "--unfence": "on"}[process.argv[1]]
+    name = process.argv[2]
     tag = option(process, "--tag")
     delay = int(option(process, "--delay", default="0"))
     partition.fence(name, action, results.append, delay=delay, client=f"(null).{tag}.1" if tag else ADMIN)

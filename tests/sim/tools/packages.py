@@ -18,14 +18,17 @@ FEATURE_SETS = {"2.1.5": "3.16.2", "2.1.5-1": "3.16.2", "2.1.7": "3.19.0"}
 
 UNPACK_S = CONFIGURE_S = 2.0
 
-INSTALLED, UNPACKED, FAILED = "installed", "unpacked", "half-configured"
+INSTALLED = "installed"
+UNPACKED = "unpacked"
+FAILED = "half-configured"
 
 
 class Archive:
     """What the distribution offers to all nodes."""
 
     def __init__(self, _world):
-        self.versions, self.is_away = dict(AT_FIRST), False
+        self.versions = dict(AT_FIRST)
+        self.is_away = False
         self.broken = []
         """Name and version of the packages whose configuration fails."""
 
@@ -35,7 +38,9 @@ class Packages:
     """What a node has installed, and what its lists offer."""
 
     def __init__(self, node):
-        self.node, self.versions, self.lists = node, dict(AT_FIRST), dict(AT_FIRST)
+        self.node = node
+        self.versions = dict(AT_FIRST)
+        self.lists = dict(AT_FIRST)
         self.states = dict.fromkeys(AT_FIRST, INSTALLED)
         node.files.put("/var/lib/dpkg/status", "")
         node.files.put(f"/boot/vmlinuz-{AT_FIRST[KERNEL]}", "kernel")
@@ -57,7 +62,8 @@ class Packages:
 
     def unpack(self, name):
         self._work(f"unpack {name}", UNPACK_S)
-        self.versions[name], self.states[name] = self.lists[name], UNPACKED
+        self.versions[name] = self.lists[name]
+        self.states[name] = UNPACKED
         if name == KERNEL:
             self.node.files.put(f"/boot/vmlinuz-{self.versions[name]}", "kernel")
 
@@ -67,7 +73,8 @@ class Packages:
             self._work(f"configure {name}", CONFIGURE_S)
             is_broken = (name, self.versions[name]) in self.node.world.part(Archive).broken
             self.states[name] = FAILED if is_broken else INSTALLED
-            systemd, unit = self.node.part(Systemd), f"{name}.service"
+            systemd = self.node.part(Systemd)
+            unit = f"{name}.service"
             # deb-systemd-invoke(1) starts a package's service, also one that was stopped.
             if unit in systemd.enabled and unit not in systemd.masked and not is_broken:
                 systemd.start(unit)
@@ -79,7 +86,8 @@ class Packages:
 @program("apt-get")
 def apt_get(process):
     options, (verb,) = parse_options(process, "quiet yes o= simulate fix-broken,f no-remove with-new-pkgs ignore-hold")
-    packages, archive = process.node.part(Packages), process.world.part(Archive)
+    packages = process.node.part(Packages)
+    archive = process.world.part(Archive)
     if verb == "update":
         if archive.is_away:
             raise Exit(100, "E: Failed to fetch the lists\nE: Some index files failed to download.")

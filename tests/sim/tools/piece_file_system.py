@@ -22,11 +22,16 @@ class Piece(File):
     size = 0
 
     def __init__(self, server, size, stamp, source, offset):
-        self._server, self.size, self.stamp, self._source, self._offset = server, size, stamp, source, offset
+        self._server = server
+        self.size = size
+        self.stamp = stamp
+        self._source = source
+        self._offset = offset
 
     @property
     def content(self):
-        server, start = self._server, self._offset
+        server = self._server
+        start = self._offset
         if not server.is_alive:
             raise Exit(3, "error: read: transport endpoint is not connected")
         try:
@@ -70,7 +75,8 @@ def unshare(process):
         return become(process, process.argv[5:])
     if process.argv[-1] != PROGRAM:
         raise NotPlayed(f"a namespace for {process.argv}")
-    order, root = json.loads(process.read_input()), Folder()
+    order = json.loads(process.read_input())
+    root = Folder()
     try:
         sources = [_open_source(process, source) for source in order["sources"]]
     except images.ImageError as error:

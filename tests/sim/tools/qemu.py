@@ -47,15 +47,21 @@ class Habits:
     """How the systems of guests differ from a well-behaved one, by the names of the guests; a part of the world."""
 
     def __init__(self, _world):
-        self.ignore_power_button, self.lack_agent, self.keep_disks = set(), set(), set()
-        self.migrate_slowly, self.lock_trays, self.keep_interfaces = set(), set(), set()
+        self.ignore_power_button = set()
+        self.lack_agent = set()
+        self.keep_disks = set()
+        self.migrate_slowly = set()
+        self.lock_trays = set()
+        self.keep_interfaces = set()
 
 
 class QemuDisk:
     """A disk of a QEMU; ``element`` is its part of the running definition."""
 
     def __init__(self, element, image, index):
-        self.element, self.image, self.index = element, image, index
+        self.element = element
+        self.image = image
+        self.index = index
         self.mirror = None
         """The copy that is being made of it."""
 
@@ -80,13 +86,16 @@ class Threads(Folder):
 
     def __init__(self, qemu):
         super().__init__()
-        self.qemu, self.used_ns, self.seen_at = qemu, 0, qemu.world.clock
+        self.qemu = qemu
+        self.used_ns = 0
+        self.seen_at = qemu.world.clock
 
     def names(self):
         return [str(self.qemu.process.pid)]
 
     def get(self, name):
-        clock, thread = self.qemu.world.clock, Folder()
+        clock = self.qemu.world.clock
+        thread = Folder()
         self.used_ns += round((clock - self.seen_at) * self.NS_PER_S) * self.qemu.is_executing
         self.seen_at = clock
         thread.entries = {"comm": File(b"CPU 0/KVM\n"), "schedstat": File(f"{self.used_ns} 0 0\n".encode())}
@@ -100,22 +109,33 @@ class Qemu:
 
     def __init__(self, node, definition, observer, *, is_incoming=False):
         """Start it paused, without disks."""
-        self.node, self.world, self.definition, self.observer = node, node.world, definition, observer
-        self.name, self.uuid = definition.findtext("name"), definition.findtext("uuid")
+        self.node = node
+        self.world = node.world
+        self.definition = definition
+        self.observer = observer
+        self.name = definition.findtext("name")
+        self.uuid = definition.findtext("uuid")
         self.run_state = "inmigrate" if is_incoming else "prelaunch"
         self.is_live = False
         """Whether it holds a guest's system that has begun."""
-        self.disks, self.failed_disks, self.events, self.is_frozen = {}, {}, [], False
-        self._failed_write, self.booted_at = None, self.world.clock
-        self._job, self._last_index, self._next = None, 0, None
+        self.disks = {}
+        self.failed_disks = {}
+        self.events = []
+        self.is_frozen = False
+        self._failed_write = None
+        self.booted_at = self.world.clock
+        self._job = None
+        self._last_index = 0
+        self._next = None
         self.end_reason = ""
         self.is_hung = False
         """Whether its kernel has panicked."""
         self.resets = 0
         self.asked_at = None
         """Since when libvirt waits for an answer of its monitor."""
-        self.boot_indexes, self.first_boot_device = {}, ""
-        """What qom-set has given to devices, by their aliases; and the one that had 0 at the last reset."""
+        # What qom-set has given to devices, by their aliases; and the one that had 0 at the last reset.
+        self.boot_indexes = {}
+        self.first_boot_device = ""
         for number, interface in enumerate(definition.findall("devices/interface")):
             libvirt_xml.ensure(interface, "alias", name=f"net{number}")
         self.process = node.add_process(format_argv(definition), on_signal=self._on_signal)
@@ -193,7 +213,8 @@ class Qemu:
 
     def add_disk(self, element):
         """Open a disk of the running definition. Raises ImageError."""
-        target, bus = find_target(element), element.find("target").get("bus")
+        target = find_target(element)
+        bus = element.find("target").get("bus")
         if find_path(element):
             write = element.find("readonly") is None
             image, index = self.open_image(element, element.find("driver").get("type"), write=write)
@@ -272,7 +293,8 @@ class Qemu:
         for disk in self.disks.values():
             if disk.element.find("shareable") is None:
                 disk.image.lock()
-        before, self.run_state = self.run_state, "running"
+        before = self.run_state
+        self.run_state = "running"
         self.world.changed()
         if self._failed_write:
             self.world.after(0.01, self._repeat_write)
@@ -283,7 +305,8 @@ class Qemu:
 
     def _repeat_write(self):
         if self._failed_write and self.is_executing:
-            request, self._failed_write = self._failed_write, None
+            request = self._failed_write
+            self._failed_write = None
             self.write(*request)
 
     def _do_later(self, seconds, action):
@@ -297,7 +320,8 @@ class Qemu:
             getattr(self, plan[1])()
 
     def _boot(self):
-        self.is_live, self.booted_at = True, self.world.clock
+        self.is_live = True
+        self.booted_at = self.world.clock
         self.world.guests.booted(self)
         self.observer.qemu_changed(self)
         boots_from_drive = self.definition.find("os/boot[@dev='cdrom']") is not None
@@ -307,7 +331,9 @@ class Qemu:
 
     def take_system(self, source):
         """Go on with the system of the source of a migration."""
-        self.is_live, self.is_frozen, self._next = source.is_live, source.is_frozen, source._next
+        self.is_live = source.is_live
+        self.is_frozen = source.is_frozen
+        self._next = source._next
         self.booted_at = source.booted_at
         self.is_hung = source.is_hung
         self.run_state = "prelaunch" if source.run_state == "prelaunch" else "paused"
@@ -405,7 +431,8 @@ class Qemu:
             self._flush()
         self.end_reason = self.end_reason or ("crashed" if self.node.has_power else "power off")
         self._end_system(self.end_reason)
-        job, self._job = self._job, None
+        job = self._job
+        self._job = None
         if job:
             job.abort()
         self.observer.qemu_ended(self)
@@ -433,7 +460,8 @@ class Qemu:
             self.shut_down()
             return None
         if name in ("guest-fsfreeze-freeze", "guest-fsfreeze-thaw"):
-            was_frozen, self.is_frozen = self.is_frozen, name.endswith("-freeze")
+            was_frozen = self.is_frozen
+            self.is_frozen = name.endswith("-freeze")
             self.world.changed()
             return json.dumps({"return": int(was_frozen or self.is_frozen)})
         if name not in ("guest-ping", "guest-get-time"):
@@ -490,7 +518,8 @@ def _read_chain(holder):
 
 
 def format_argv(definition):
-    name, cards = definition.findtext("name").replace(",", ",,"), definition.findall("devices/interface/mac")
+    name = definition.findtext("name").replace(",", ",,")
+    cards = definition.findall("devices/interface/mac")
     devices = [f'{{"driver":"virtio-net-pci","mac":"{card.get("address")}"}}' for card in cards]
     return (
         libvirt_xml.EMULATOR, "-name", f"guest={name},debug-threads=on", "-S",

@@ -13,8 +13,9 @@ from tests.sim.tools import images, nbd
 from tests.sim.tools.image_arguments import open_named, parse_options
 from tests.sim.tools.images import CLUSTER, RESIZE, WRITE, ImageError
 
-COPY_PARTS, PART_S = 3, 2.0
-"""A copy has that many steps, and each takes that long, unless a bandwidth makes it slower."""
+# A copy has that many steps, and each takes that long, unless a bandwidth makes it slower.
+COPY_PARTS = 3
+PART_S = 2.0
 
 UNITS = {"k": 10, "K": 10, "M": 20, "G": 30, "T": 40}
 
@@ -83,13 +84,15 @@ def info(process, words):
     while name and (not chain or "--backing-chain" in options):
         with opened(process, name, options, backing=None) as image:
             chain.append(describe(image))
-        name, options = image.backing_path, {**options, "-f": chain[-1].get("backing-filename-format")}
+        name = image.backing_path
+        options = {**options, "-f": chain[-1].get("backing-filename-format")}
     return json.dumps(chain if "--backing-chain" in options else chain[0], indent=4) + "\n"
 
 
 def create(process, words):
     options, (path, *size) = parse_options(words, ("-q",), ("-f", "-F", "-b"))
-    size, backing = parse_size(size[0]) if size else None, options.get("-b", "")
+    size = parse_size(size[0]) if size else None
+    backing = options.get("-b", "")
     if backing:
         try:
             below = images.Image(process.node, os.path.join(os.path.dirname(path), backing), options["-F"])
@@ -101,7 +104,8 @@ def create(process, words):
 
 def make_file(process, path, image_format, size, *backing):
     """Make a file an empty image; one that is there keeps its inode and mode."""
-    files, size = process.node.files, -(-size // SECTOR) * SECTOR
+    files = process.node.files
+    size = -(-size // SECTOR) * SECTOR
     if image_format not in ("raw", "qcow2") or isinstance(files.find(path), Device):
         raise NotPlayed(f"a new image of the format {image_format} in {path}")
     try:
@@ -128,9 +132,11 @@ def resize(process, words):
 
 
 def convert(process, words):
-    flags, valued = ("-n", "-p", "-U", "--target-is-zero"), ("--object", "-t", "-T", "-r", "-f", "-O")
+    flags = ("-n", "-p", "-U", "--target-is-zero")
+    valued = ("--object", "-t", "-T", "-r", "-f", "-O")
     options, (name, path) = parse_options(words, flags, valued)
-    world, is_zero = process.world, "--target-is-zero" in options
+    world = process.world
+    is_zero = "--target-is-zero" in options
     with opened_source(process, name, options, excludes=(WRITE, RESIZE)) as source:
         size = source().size
         if "-n" not in options:
@@ -174,7 +180,8 @@ def measure(process, words):
 def show_map(process, words):
     options, (name,) = parse_options(words, ("--output=json",), ("-f",))
     with opened(process, name, options) as image:
-        filled, size = image.data_clusters, image.size
+        filled = image.data_clusters
+        size = image.size
     edges = {0, size, *(min(cluster * CLUSTER, size) for cluster in filled ^ {cluster + 1 for cluster in filled})}
     parts = [(start, end, start // CLUSTER in filled) for start, end in zip(sorted(edges), sorted(edges)[1:])]
     return json.dumps([{"start": at, "length": end - at, "zero": not data, "data": data} for at, end, data in parts])

@@ -16,11 +16,13 @@ from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.tools.image_arguments import parse_options
 from tests.sim.tools.piece_file_system import add_entry, unmount
 
-OPEN_S, FILE_S = 0.2, 0.2
-"""Seconds to open a repository, and to read or write a piece of a disk."""
+# Seconds to open a repository, and to read or write a piece of a disk.
+OPEN_S = 0.2
+FILE_S = 0.2
 
-REFRESH_S, STALE_S = 300.0, 1800.0
-"""How often a run renews its lock, and the age at which ``unlock`` takes any lock for that of a dead run."""
+# How often a run renews its lock, and the age at which unlock takes any lock for that of a dead run.
+REFRESH_S = 300.0
+STALE_S = 1800.0
 
 TREE_BYTES = 300
 
@@ -63,7 +65,9 @@ class Lock:
     """A lock in a repository, which stays if its process is killed."""
 
     def __init__(self, process, is_exclusive):
-        self.process, self.is_exclusive, self.renewed_at = process, is_exclusive, process.world.clock
+        self.process = process
+        self.is_exclusive = is_exclusive
+        self.renewed_at = process.world.clock
         process.on_end.append(self._note_end)
 
     def _note_end(self, process):
@@ -79,7 +83,11 @@ class Repository(File):
 
     def __init__(self, password):
         super().__init__(b"restic")
-        self.password, self.snapshots, self.locks, self.contents, self._count = password, {}, [], set(), 0
+        self.password = password
+        self.snapshots = {}
+        self.locks = []
+        self.contents = set()
+        self._count = 0
 
     def find(self, prefix):
         return next((snapshot for name, snapshot in self.snapshots.items() if name.startswith(prefix)), None)
@@ -123,9 +131,11 @@ class Place:
     """A repository as one run reaches it."""
 
     def __init__(self, process, prefix="RESTIC_"):
-        self._process, self.address = process, process.env[f"{prefix}REPOSITORY"]
+        self._process = process
+        self.address = process.env[f"{prefix}REPOSITORY"]
         kind, _, rest = self.address.partition(":")
-        self.node, self.path = process.node, self.address.removeprefix("local:")
+        self.node = process.node
+        self.path = self.address.removeprefix("local:")
         if kind == "sftp" and not rest.startswith("//"):
             server, _, self.path = rest.partition(":")
             self.node = process.world.find_node(server.rpartition("@")[2])
@@ -158,7 +168,8 @@ class Place:
 
     @contextlib.contextmanager
     def locked(self, *, is_exclusive=False, unless=False):
-        repository, process = self.open(), self._process
+        repository = self.open()
+        process = self._process
         if unless:
             yield repository
             return
@@ -193,7 +204,10 @@ class Restic:
     )  # fmt: skip
 
     def __init__(self, process, options):
-        self._process, self._world, self._options, self._place = process, process.world, options, Place(process)
+        self._process = process
+        self._world = process.world
+        self._options = options
+        self._place = Place(process)
 
     def _reading(self, place=None):
         return (place or self._place).locked(unless="--no-lock" in self._options)
@@ -205,7 +219,8 @@ class Restic:
                 print(f'Ignoring "{prefix}": {no_match(prefix)}', file=sys.stderr)
         if prefixes:
             return list(filter(None, map(repository.find, dict.fromkeys(prefixes))))
-        host, tags = self._options.get("--host"), set(self._options.get("--tag...", ()))
+        host = self._options.get("--host")
+        tags = set(self._options.get("--tag...", ()))
         chosen = (each for each in repository.snapshots.values() if host in (None, each.host))
         return sorted((each for each in chosen if not tags or tags & set(each.tags)), key=lambda each: each.at_ns)
 
@@ -246,7 +261,8 @@ class Restic:
                     raise Exit(1, f"Fatal: {no_match(prefix)}")
             old, new = map(repository.find, prefixes)
         for path in sorted({*old.files, *new.files}):
-            before, after = old.files.get(path), new.files.get(path)
+            before = old.files.get(path)
+            after = new.files.get(path)
             if not (before and after and before.content == after.content):
                 tell(
                     {"message_type": "change", "path": path, "modifier": "M" if before and after else "-+"[not before]}
@@ -265,7 +281,8 @@ class Restic:
         self._process.fds[1].write(File(file.unpack()).read(0, file.size))
 
     def backup(self, *paths):
-        options, now = self._options, round(self._world.wall_clock() * 1000) * 10**6
+        options = self._options
+        now = round(self._world.wall_clock() * 1000) * 10**6
         with self._place.locked() as repository:
             parent = repository.find(options["--parent"]) if "--parent" in options else None
             if "--parent" in options and parent is None:
@@ -288,11 +305,13 @@ class Restic:
     def _read_folder(self, folder, path, before):
         """Yield path and Stored of each file; one with the size and time that it had before is not read."""
         for name in folder.names():
-            entry, below = folder.get(name), f"{path}/{name}"
+            entry = folder.get(name)
+            below = f"{path}/{name}"
             if isinstance(entry, Folder):
                 yield from self._read_folder(entry, below, before)
                 continue
-            stamp, old = getattr(entry, "stamp", round(entry.changed_at * 1000) * 10**6), before.get(below)
+            stamp = getattr(entry, "stamp", round(entry.changed_at * 1000) * 10**6)
+            old = before.get(below)
             if old and (old.size, old.stamp) == (entry.size, stamp):
                 yield below, old
                 continue
@@ -309,7 +328,8 @@ class Restic:
         def matches(path, option):
             return any(f"{path}/".startswith(f"{pattern}/") for pattern in self._options.get(f"{option}...", ()))
 
-        files, target = self._process.node.files, self._options["--target"]
+        files = self._process.node.files
+        target = self._options["--target"]
         with self._reading() as repository:
             snapshot = repository.find(prefix)
             if snapshot is None:
@@ -323,7 +343,8 @@ class Restic:
 
     def mount(self, folder):
         """Show the snapshots that there are now, in the namespace of the process, until it ends."""
-        process, root = self._process, Folder()
+        process = self._process
+        root = Folder()
         with self._reading() as repository:
             for snapshot in self._choose(repository):
                 for path, file in snapshot.files.items():

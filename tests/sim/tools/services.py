@@ -21,11 +21,14 @@ class Services:
     """The services of guests; a part of the world. One answers when its guest has booted, and executes."""
 
     def __init__(self, world):
-        self.world, self.guests = world, {}
-        """The names of guests by their addresses."""
-        self.needs, self.down_until, self.dead = {}, {}, set()
-        """By name, the guest without which a service answers 503, and until when it refuses; the QEMUs in which it has
-        ended."""
+        # The names of guests by their addresses.
+        self.world = world
+        self.guests = {}
+        # By name, the guest without which a service answers 503, and until when it refuses; the QEMUs in which it has
+        # ended.
+        self.needs = {}
+        self.down_until = {}
+        self.dead = set()
         self.read_errors = {}
         """By node, what its own read of any disk meets, whatever the volume does; 0 for success."""
 

@@ -22,7 +22,8 @@ def become(process, argv):
     play = process.node.find_program(argv[0])
     if play is None:
         raise NotPlayed(f"no such program in the simulation: {argv}")
-    process.argv, sys.argv = tuple(argv), list(argv)
+    process.argv = tuple(argv)
+    sys.argv = list(argv)
     return play(process)
 
 
@@ -51,13 +52,16 @@ class NodePrograms:
     """Runs the programs that a script calls, each as a step."""
 
     def __init__(self, process):
-        self.process, self.host = process, process.node.host
+        self.process = process
+        self.host = process.node.host
 
     def which(self, name):
         return self.host.which(name)
 
     def run(self, call, *, replaces):
-        process, world, at = self.process, self.process.world, call.input.tell()
+        process = self.process
+        world = self.process.world
+        at = call.input.tell()
         given = call.input.read()
         streams = (input_of(world, encode(given)), self._open(call.output), self._open(call.errors))
         if replaces and streams[1:] == (process.fds[1], process.fds[2]):

@@ -8,7 +8,10 @@ from tests.sim.programs import Exit, NotPlayed, program
 
 PATH = "/usr/lib/ocf/resource.d/heartbeat/VirtualDomain"
 
-SUCCESS, ERROR, NOT_INSTALLED, NOT_RUNNING = 0, 1, 5, 7
+SUCCESS = 0
+ERROR = 1
+NOT_INSTALLED = 5
+NOT_RUNNING = 7
 
 PARAMETERS = """
 config hypervisor force_stop migration_transport migration_user migration_downtime migration_speed
@@ -29,7 +32,9 @@ class ShellAgent:
     """One call. As the real one it asks by virsh, so each question is a step."""
 
     def __init__(self, process, values):
-        self.host, self.config, self.values = process.node.host, values["config"], values
+        self.host = process.node.host
+        self.config = values["config"]
+        self.values = values
         self.name = re.search(r"<name>(.*)</name>", self.host.read(self.config))[1]
 
     def virsh(self, *words):

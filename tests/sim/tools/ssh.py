@@ -18,7 +18,8 @@ ALIVE_COUNT = 3
 
 def parse(argv):
     """Return options, host and command of a command line."""
-    words, options = list(argv[1:]), {}
+    words = list(argv[1:])
+    options = {}
     while words[0].startswith("-"):
         word = words.pop(0)
         if word == "-o":
@@ -38,12 +39,15 @@ class Master(File):
 
     def __init__(self, boot, ends_at):
         super().__init__()
-        self.boot, self.ends_at = boot, ends_at
+        self.boot = boot
+        self.ends_at = ends_at
 
 
 def connect(process, there, name, options):
     """Log in, unless a master has; return the master of the connection, if it is shared."""
-    world, here, path = process.world, process.node, options.get("ControlPath", "none").replace("%C", name)
+    world = process.world
+    here = process.node
+    path = options.get("ControlPath", "none").replace("%C", name)
     way = there.path_by(name, "ssh")
     master = here.files.find(path) if path != "none" else None
     if master and world.clock < master.ends_at:
@@ -76,7 +80,9 @@ def ssh(process):
         if options.get("HostKeyAlias") != name:
             raise Exit(255, "Host key verification failed.")
         name = options["HostName"]
-    world, here, there = process.world, process.node, process.world.find_node(name)
+    world = process.world
+    here = process.node
+    there = process.world.find_node(name)
     if there is None:
         raise Exit(255, f"ssh: Could not resolve hostname {name}: Name or service not known")
     way = there.path_by(name, "ssh")
@@ -87,7 +93,8 @@ def ssh(process):
     remote = there.spawn(
         words if shlex.join(words) == command else ("sh", "-c", command), parent=process, streams=streams
     )
-    boot, output = there.boots, process.fds[1]
+    boot = there.boots
+    output = process.fds[1]
     if getattr(output, "is_streamed", False):
         # It learns of the end when it prints next; over a dead link the real one would learn it later.
         process.keep(PipeReader(remote.out))

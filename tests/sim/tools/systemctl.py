@@ -31,7 +31,9 @@ class Systemctl:
     """One call; a method for each verb."""
 
     def __init__(self, process, options):
-        self.process, self.options, self.manager = process, options, process.node.part(Systemd)
+        self.process = process
+        self.options = options
+        self.manager = process.node.part(Systemd)
 
     def _print(self, text):
         if "quiet" not in self.options:
@@ -55,7 +57,8 @@ class Systemctl:
 
     def _for_each(self, names, begin):
         """Begin a job for each unit, also after one that is refused, and wait for them."""
-        jobs, code = [], 0
+        jobs = []
+        code = 0
         for name in names:
             try:
                 jobs.append(begin(name))
@@ -93,7 +96,8 @@ class Systemctl:
                 self.restart(name)
 
     def kill(self, name):
-        unit, number = self._require(name, "kill"), signal.Signals["SIG" + self.options["signal"].removeprefix("SIG")]
+        unit = self._require(name, "kill")
+        number = signal.Signals["SIG" + self.options["signal"].removeprefix("SIG")]
         if (name, number) == ("corosync.service", signal.SIGKILL):
             self.process.node.part(DAEMONS[name]).stop()
         elif name in DAEMONS:
@@ -213,8 +217,11 @@ def _format_span(seconds):
 
 @program("systemd-run")
 def systemd_run(process):
-    manager, words = process.node.part(Systemd), list(process.argv[1:])
-    name, lines, delay = f"run-r{process.pid}", ["CollectMode=inactive"], ""
+    manager = process.node.part(Systemd)
+    words = list(process.argv[1:])
+    name = f"run-r{process.pid}"
+    lines = ["CollectMode=inactive"]
+    delay = ""
     while words[0].startswith("-"):
         option, _, value = words.pop(0).partition("=")
         if option == "--unit":

@@ -20,7 +20,8 @@ from tests.sim.tools.quorum_device import QuorumDevice
 from tests.sim.tools.sbd import Sbd
 from tests.sim.tools.units import Unit, parse_span
 
-START, STOP = "start", "stop"
+START = "start"
+STOP = "stop"
 
 DAEMONS = {
     "corosync.service": Corosync,
@@ -51,8 +52,9 @@ HALT_S = 2.0
 
 class Job:
     def __init__(self, kind):
-        self.kind, self.error = kind, None
-        """Why it has failed, empty if it has not; None while it is under way."""
+        # Why it has failed, empty if it has not; None while it is under way.
+        self.kind = kind
+        self.error = None
 
 
 @installed
@@ -60,14 +62,18 @@ class Systemd:
     """The manager of one node."""
 
     def __init__(self, node):
-        self.node, self.world, self.enabled = node, node.world, list(units.read_installed()[1])
+        self.node = node
+        self.world = node.world
+        self.enabled = list(units.read_installed()[1])
         self.stamps = {}
         """When each timer has fired last, for Persistent=."""
         node.files.on_change = self._path_changed
         self.power_off()
 
     def power_off(self):
-        self.units, self.masked, self.ending = {}, [], ""
+        self.units = {}
+        self.masked = []
+        self.ending = ""
         self.triggers = {}
 
     def check_paths(self):
@@ -133,7 +139,8 @@ class Systemd:
         if unit.job and unit.job.kind == START:
             return unit.job
         unit.is_background = is_background
-        job, wanted = self._add_job(unit, START), self._list_wanted(unit)
+        job = self._add_job(unit, START)
+        wanted = self._list_wanted(unit)
         needed = [self.start(other) for other in unit.get_all("Requires")]
         for other in filter(None, map(self.find, self.enabled)):
             if unit.name in other.get("RequiredBy").split():
@@ -174,7 +181,8 @@ class Systemd:
             self.world.wait_until(lambda: job.error is not None or self._has_turn(unit))
             error = job.error or work(unit, job, *arguments)
             if job.error is None:
-                unit.job, job.error = None, error or ""
+                unit.job = None
+                job.error = error or ""
                 self.set_state(unit, unit.state)
 
         self._spawn(unit, ("systemd", job.kind, unit.name), play=run)
@@ -352,7 +360,8 @@ class Systemd:
         output = JournalStream(self.node, unit.name, argv[0].rpartition("/")[2])
         printed = PipeEnd(self.world) if unit.get("StandardOutput") == "null" else output
         process = self._spawn(unit, argv, streams=(input_of(self.world, ""), printed, output), **how)
-        process.unit, process.origin = unit, unit.origin or process
+        process.unit = unit
+        process.origin = unit.origin or process
         if not self.world.wait_until(lambda: not process.is_alive, limit):
             self._end_processes(unit)
             return -signal.SIGKILL

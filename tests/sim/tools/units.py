@@ -74,9 +74,13 @@ class Unit:
     """A unit that is loaded."""
 
     def __init__(self, name, transient=None):
-        self.name, self.transient = name, transient
-        """The settings of a unit that has no file of the package."""
-        self.state, self.job, self.main, self.origin = "inactive", None, None, None
+        # The settings of a unit that has no file of the package.
+        self.name = name
+        self.transient = transient
+        self.state = "inactive"
+        self.job = None
+        self.main = None
+        self.origin = None
         self.is_background = False
         """Whether a timer or a path unit has started it last."""
         self.was_skipped = False

@@ -74,7 +74,8 @@ def virt_install(process):
         return '<domain type="test"/>\n'
     if "--print-xml" not in process.argv or "--boot" in options or options.get("--tpm", "none") != "none":
         raise NotPlayed(" ".join(process.argv))
-    drawn, bridge = process.world.draw(process, 19), options["--network"].partition("bridge=")[2]
+    drawn = process.world.draw(process, 19)
+    bridge = options["--network"].partition("bridge=")[2]
     return MACHINE.format(
         name=options["--name"], uuid=uuid.UUID(bytes=drawn[:16], version=4), kib=int(options["--memory"]) * 1024,
         vcpus=options["--vcpus"], card=bridge and CARD.format(bridge=bridge, mac=drawn[16:].hex(":")),
@@ -113,11 +114,13 @@ KNOWN_OPTIONS = ("--quiet", "--reason", "--uuid", "--keep-nvram", "--keep-tpm")
 @program("virsh")
 def virsh(process):
     """Print what virsh does with --quiet."""
-    words, values = [word for word in process.argv[1:] if word not in KNOWN_OPTIONS], {}
+    words = [word for word in process.argv[1:] if word not in KNOWN_OPTIONS]
+    values = {}
     for option in ("--connect", "--timeout"):
         if option in words:
             at = words.index(option)
-            values[option], words = words[at + 1], words[:at] + words[at + 2 :]
+            values[option] = words[at + 1]
+            words = words[:at] + words[at + 2 :]
     if words == [guest_events.listen_argv("")[-1]]:
         return _print_events(process, values["--connect"])
     if any(word.startswith("-") for word in words):
@@ -134,7 +137,8 @@ def _print_events(process, uri):
         connection = libvirt.open(uri)
     except libvirtError as error:
         raise Exit(1, f"error: {error}") from None
-    node, starts = connection.node, connection.daemon.starts
+    node = connection.node
+    starts = connection.daemon.starts
     heard = {each: len(each.events) for each in running(node)}
     print(guest_events.READY)
 

@@ -8,7 +8,9 @@ from tests.sim.tools import images, shell_agent
 from tests.sim.tools.cib import format_element
 from tests.sim.violation import Violation
 
-GUEST, CONFIG, DISK = "old1", f"{clusters.SHARED}/old1.xml", f"{clusters.SHARED}/old1.qcow2"
+GUEST = "old1"
+CONFIG = f"{clusters.SHARED}/old1.xml"
+DISK = f"{clusters.SHARED}/old1.qcow2"
 
 RESOURCE = """<primitive id="old1" class="ocf" provider="heartbeat" type="VirtualDomain">
 <instance_attributes id="old1-parameters">{}</instance_attributes>

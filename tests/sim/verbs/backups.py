@@ -18,12 +18,14 @@ from tests.sim.tools import images, qemu, timers
 from tests.sim.verbs.disks import DAY_S, find_disks
 from tests.sim.violation import Violation
 
-REPOSITORY, OFFSITE = f"{clusters.SHARED}/repository", f"{clusters.SHARED}/offsite"
+REPOSITORY = f"{clusters.SHARED}/repository"
+OFFSITE = f"{clusters.SHARED}/offsite"
 
 FOLDER = "/root/restored"
 
-EARLY, LATE = b"early", b"late"
-"""What the guests write before and after their backup or snapshot, where their numbered records do not lie."""
+# What the guests write before and after their backup or snapshot, where their numbered records do not lie.
+EARLY = b"early"
+LATE = b"late"
 
 PLACES = {EARLY: (MIB // 2, 5 * MIB + MIB // 2), LATE: (MIB // 2, 7 * MIB + MIB // 2)}
 
@@ -35,7 +37,8 @@ NEW_PIECE = 13 * MIB
 
 def read_backups(world, guest, path=REPOSITORY):
     """Return the records of the disks in each backup that counts, by id. Raises Violation for one that is torn."""
-    repository, backups = world.nodes["n1"].files.find(f"{path}/config"), {}
+    repository = world.nodes["n1"].files.find(f"{path}/config")
+    backups = {}
     listed = json.dumps([snapshot.describe() for snapshot in repository.snapshots.values()] if repository else [])
     for backup in catalog.parse_backups(restic.parse_snapshots(listed)):
         if backup.guest == guest and catalog.is_finished(backup):

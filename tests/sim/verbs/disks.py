@@ -11,7 +11,8 @@ from tests.sim.guests import DROP, STOP
 from tests.sim.tools import images
 from tests.sim.violation import Violation
 
-MIB, DAY_S = 1 << 20, 86_400
+MIB = 1 << 20
+DAY_S = 86_400
 
 
 def find_disks(world, name):
@@ -85,7 +86,8 @@ def once(is_done):
 
 def check_pools(world):
     """Check that the pools have what the cluster knows, and that it knows which of those disks are used."""
-    (partition,), made = invariants.find_partitions(world), read_records(world)
+    (partition,) = invariants.find_partitions(world)
+    made = read_records(world)
     files = {f"{clusters.SHARED}/{pool}/{name}" for pool in ("one", "two") for name in list_pool(world, pool)}
     guests = invariants.defined_guests(partition)
     named = {disk.image.path for guest in guests for disk in parse_lasting_disks(guest.xml).values()}

@@ -13,11 +13,13 @@ from tests.sim.violation import Violation
 
 MIB = 1 << 20
 
-IMAGE, SYSTEM = "/root/debian.qcow2", b"a system"
+IMAGE = "/root/debian.qcow2"
+SYSTEM = b"a system"
 
 NEW = "memory=1G vcpu=1 network=none"
 
-IMPORT, SOURCE = "guest import /root/backup pool=one", "/root/backup/disk-drive-virtio0.raw"
+IMPORT = "guest import /root/backup pool=one"
+SOURCE = "/root/backup/disk-drive-virtio0.raw"
 
 BOOT_SECTOR = SYSTEM.ljust(510, b"\0") + b"\x55\xaa"
 

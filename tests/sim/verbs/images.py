@@ -8,7 +8,9 @@ from tests.sim import clusters
 from tests.sim.driver import Case
 from tests.sim.verbs.guests import NEW, find_root, runs
 
-FILE, NAME, CONTENT = "/root/win.iso", "win.iso", bytes(32769) + b"CD001"
+FILE = "/root/win.iso"
+NAME = "win.iso"
+CONTENT = bytes(32769) + b"CD001"
 
 
 def list_copies(world):

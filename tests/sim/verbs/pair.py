@@ -16,7 +16,8 @@ from tests.sim.pair import IMAGE, NODES, add_pools, edit_cib, pair, replica, sna
 from tests.sim.tools.drbd_replica import PRIMARY, UP_TO_DATE
 from tests.sim.tools.lvm import Lvm
 
-VDA, VDB = "web1-vda", "web1-vdb"
+VDA = "web1-vda"
+VDB = "web1-vdb"
 
 # -------------------------------------------------------------- what is achieved
 

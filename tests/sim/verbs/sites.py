@@ -19,14 +19,17 @@ GUEST = "web1"
 
 EARLIER = sites.format_time(EPOCH + DAY_S // 2)
 
-SWITCH, BACK, LOST = "site switch web1", "site back web1", "site switch web1 --lost --confirm demo"
+SWITCH = "site switch web1"
+BACK = "site back web1"
+LOST = "site switch web1 --lost --confirm demo"
 
 # -------------------------------------------------------------- what is achieved
 
 
 def is_pulled(world):
     """Tell whether the replica has the home's newest backup, and the pool no other disks."""
-    replica, (newest, _records) = sites.read_replicas(world).get(GUEST), sites.read_backups(world, HOME)[-1]
+    replica = sites.read_replicas(world).get(GUEST)
+    (newest, _records) = sites.read_backups(world, HOME)[-1]
     return bool(replica) and (replica.at, replica.next_backup, count_disks(world)) == (newest.at, "", 2)
 
 

@@ -196,7 +196,8 @@ def test_a_dry_run_names_the_channels_and_sends_nothing(host, capsys):
     configured(host, "mail root", "most 1")
     for number in (1, 2):
         alert.send(host, FENCED.replace(subject=f"n{number}"), seconds=30)
-    files, ran = dict(host.files), list(host.ran)
+    files = dict(host.files)
+    ran = list(host.ran)
     assert main(["alerts", "--tell", "--dry-run", "--json"], host) == 0
     printed = json.loads(capsys.readouterr().out)
     assert (printed["held_back"], printed["told"], printed["dry_run"]) == ({"fenced n2": 1}, ["mail root"], True)
@@ -305,7 +306,9 @@ class Sink(http.server.BaseHTTPRequestHandler):
 
 @pytest.fixture
 def server():
-    Sink.heard, Sink.code, Sink.location = [], 200, ""
+    Sink.heard = []
+    Sink.code = 200
+    Sink.location = ""
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Sink) as served:
         thread = threading.Thread(target=served.serve_forever, daemon=True)
         thread.start()
@@ -328,7 +331,8 @@ def test_a_webhook_gets_json_and_a_refusal_is_noticed(server, tmp_path, monkeypa
 @pytest.mark.parametrize("code", [300, 301, 302, 303, 307, 308])
 def test_a_webhook_that_redirects_has_heard_nothing_and_names_the_address_to_write(server, tmp_path, monkeypatch, code):
     monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
-    Sink.code, Sink.location = code, "/new"
+    Sink.code = code
+    Sink.location = "/new"
     heard, failed = channels.send(Host(), FENCED, Channels(webhooks=(server,)), seconds=20)
     assert heard == ()
     assert f"answered {code}" in failed[0]
@@ -426,7 +430,8 @@ def test_what_pacemaker_tells_becomes_what_people_are_told(host, values, kind, s
 
 def decided(*steps, **settings):
     """Return what is told at each time, by the key and the time of it."""
-    kept, told = {}, []
+    kept = {}
+    told = []
     for at, key in steps:
         is_told, before, kept = channels.decide_sending(kept, key, now=float(at), channels=Channels(**settings))
         told.append((is_told, before))

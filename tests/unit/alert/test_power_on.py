@@ -273,7 +273,8 @@ def test_the_note_goes_when_all_is_done(host):
 
 def test_a_node_that_died_before_it_switched_another_on_does_so_after_its_boot(host):
     host.files[NOTE] = f"{host.wall_clock() - 300:.0f}\n".encode()
-    nobody, alone = status(n3="false", dc=""), status(n3="false")
+    nobody = status(n3="false", dc="")
+    alone = status(n3="false")
     host.commands[crm_mon.ARGV] = lambda: nobody if host.clock < 1060 else alone
     assert power_on.power_on_noted_nodes(host) == {"n3": ""}
     assert (host.ran.count(ON), NOTE in host.files) == (1, False)

@@ -88,9 +88,11 @@ def test_the_shell_agents_get_no_parameter_that_they_do_not_know():
 
 
 def test_with_the_definitions_the_cluster_has_them_and_nothing_else_changes():
-    ours, definition = setups.template_cib(setups.OURS, PLAN), lab_guest.domain_xml(PLAN.guests[0], suite="", kvm=True)
+    ours = setups.template_cib(setups.OURS, PLAN)
+    definition = lab_guest.domain_xml(PLAN.guests[0], suite="", kvm=True)
     text = setups.with_definitions(ours, definition)
-    before, after = cib.parse(ours), cib.parse(text)
+    before = cib.parse(ours)
+    after = cib.parse(text)
     others = {name: value for name, value in before.resource("web1").params.items() if name != "config"}
     assert after.resource("web1").params == {"domain": "web1", "definition": "cluster", **others}
     stored = guest_definitions.read(cib.parse_tree(text))

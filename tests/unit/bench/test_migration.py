@@ -47,7 +47,9 @@ def test_an_aim_says_what_was_measured():
 
 
 def test_the_curves_are_of_one_move_that_converges_and_of_one_that_does_not():
-    one, two, three = ((0.0, 256.0),), ((0.0, 256.0), (5.0, 200.0)), ((1.0, 9.0),)
+    one = ((0.0, 256.0),)
+    two = ((0.0, 256.0), (5.0, 200.0))
+    three = ((1.0, 9.0),)
     moves = (run("ours", "idle", curve=one), run("ours", "half", curve=two), run("shell", "twice", curve=three))
     assert list(curves(moves).values()) == [two]
     given_up = run("shell", "twice", RESTARTED, curve=three)
@@ -78,7 +80,8 @@ class Deaf:
     """A mover whose guest does not obey at some of its moves."""
 
     def __init__(self, *deaf):
-        self.turns, self.deaf = 0, deaf
+        self.turns = 0
+        self.deaf = deaf
 
     def prepare(self):
         pass

@@ -76,7 +76,8 @@ class Stage:
 
 
 def test_a_setup_that_cannot_be_measured_keeps_nothing_from_those_before_it(monkeypatch):
-    stage, said = Stage(), []
+    stage = Stage()
+    said = []
     monkeypatch.setattr(replica_promotion, "ReplicaCluster", lambda *_given: stage)
     (only,) = replica_promotion.measure(None, stage, 2, said.append, put_back=True)
     assert (only.way, len(only.cuts), stage.is_put_back) == (SHELL, 2, True)

@@ -22,7 +22,9 @@ REFUSAL = "web2: no node can take it: n2: short of 1.0 GiB for web2"
 @pytest.fixture
 def asked(mocker):
     """Return a function that asks to drain a node whose guest has nowhere to go, and what was logged and done."""
-    logged, recorded, done = [], [], []
+    logged = []
+    recorded = []
+    done = []
     status = SimpleNamespace(is_online=True, is_standby=False)
     context = SimpleNamespace(
         host=FakeHost(), check_node=lambda name: name, nodes=(), guests_on=lambda _node: (),

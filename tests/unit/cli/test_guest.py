@@ -42,7 +42,8 @@ def test_it_is_the_resource_that_cluster_yaml_makes(cluster, checkout):
     wanted = cluster_yaml.parse(text + "  - {name: web1, memory: 1024, vcpu: 2, apart_from: [old1]}\n", "cluster.yaml")
     cluster.root = cib.parse_tree(render.render_cib(cluster_yaml.parse(text, "cluster.yaml")))
     put(cluster, "add", "/root/web1.xml", "apart_from=old1", "--force")
-    expected, made = cib.parse(render.render_cib(wanted)), cluster.configuration
+    expected = cib.parse(render.render_cib(wanted))
+    made = cluster.configuration
     assert made.resource("web1") == expected.resource("web1")
     assert {each.id: each for each in made.locations} == {each.id: each for each in expected.locations}
     assert {each.id: each for each in made.colocations} == {each.id: each for each in expected.colocations}

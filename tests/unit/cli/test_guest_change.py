@@ -224,7 +224,8 @@ def test_a_node_whose_earlier_definitions_are_not_known_is_named(added, capsys, 
 def snapshot(added):
     """The guest has 2048 MiB, and writes to a new image, which its agent has found."""
     change(added, "set", "web1", "memory=2048")
-    kept, running = stored(added)["web1"], XML.replace("web1.qcow2'", "web1.snapshot' index='2'")
+    kept = stored(added)["web1"]
+    running = XML.replace("web1.qcow2'", "web1.snapshot' index='2'")
     moved = kept.replace(
         xml=disk_sources.move_disks(kept.xml, running, ["vda"]), revision=3, changed_at=added.wall_clock(),
         changed_by="VirtualDomain monitor",

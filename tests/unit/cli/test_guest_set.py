@@ -39,7 +39,8 @@ NAMES = ("one", "two", "three")
 
 def draw_guests(draw):
     """Return the text of three guests, who share single values, groups and all of their fields in any way."""
-    anchors, lines = {}, []
+    anchors = {}
+    lines = []
 
     def share(place, text):
         if place in anchors and draw.random() < 0.5:
@@ -84,11 +85,15 @@ def described(cluster):
 
 @pytest.mark.parametrize("seed", range(80))
 def test_a_change_changes_what_was_asked_and_nothing_else(guest_cluster, seed):
-    draw, cluster = random.Random(seed), guest_cluster
+    draw = random.Random(seed)
+    cluster = guest_cluster
     set_up(cluster, draw_guests(draw))
-    name, place = draw.choice(NAMES), draw.choice(list(VALUES))
-    value, (field, _, inner) = draw.choice(VALUES[place]), place.partition(".")
-    expected, definitions = described(cluster), stored(cluster)
+    name = draw.choice(NAMES)
+    place = draw.choice(list(VALUES))
+    value = draw.choice(VALUES[place])
+    (field, _, inner) = place.partition(".")
+    expected = described(cluster)
+    definitions = stored(cluster)
     alone = (
         f"{{probe: /bin/x, {inner}: {value}}}" if field == "service" and inner != "probe" else f"{{{inner}: {value}}}"
     )
@@ -105,7 +110,8 @@ def test_a_change_changes_what_was_asked_and_nothing_else(guest_cluster, seed):
     assert all(f"# guest {name}" in stored_description.read_text(cluster.configuration) for name in NAMES)
     wanted = cib.parse(render.render_cib(stored_description.read(cluster.configuration)))
     for name in NAMES:
-        live, described_one = cluster.configuration.resource(name), wanted.resource(name)
+        live = cluster.configuration.resource(name)
+        described_one = wanted.resource(name)
         assert (live.params.keys(), live.meta) == (described_one.params.keys(), described_one.meta)
         assert all(is_same_value(f"params.{key}", live.params[key], text) for key, text in described_one.params.items())
         live_ones, wanted_ones = ({str(op.replace(id="")) for op in each.operations} for each in (live, described_one))
@@ -116,7 +122,8 @@ def test_a_change_changes_what_was_asked_and_nothing_else(guest_cluster, seed):
 def test_a_removal_leaves_the_others_as_they_are(guest_cluster, seed):
     draw = random.Random(seed)
     set_up(guest_cluster, draw_guests(draw))
-    name, expected = draw.choice(NAMES), described(guest_cluster)
+    name = draw.choice(NAMES)
+    expected = described(guest_cluster)
     take_out(guest_cluster, name)
     assert described(guest_cluster) == {other: guest for other, guest in expected.items() if other != name}
 

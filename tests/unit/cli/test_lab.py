@@ -17,7 +17,8 @@ from tests.fakes import FakeHost
 
 
 def test_the_time_of_each_phase_is_told_once_and_what_took_none_is_not():
-    host, shown = FakeHost(), []
+    host = FakeHost()
+    shown = []
     phases = PhaseTimes(host, lambda phase, _text: shown.append(phase))
     for phase, seconds in (("image", 0.4), ("box", 3), ("box", 4), ("nodes", 10), ("note", 1), ("box", 5), ("up", 2)):
         phases(phase, "at work")

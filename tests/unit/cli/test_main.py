@@ -7,6 +7,7 @@ import os
 import sys
 from pathlib import Path
 from subprocess import PIPE, Popen, run
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -16,7 +17,6 @@ from kvmha.cli.main import GROUPS, VERBS, WITH_SUBVERBS, Parser, add_verbs, main
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout, Completed
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from pytest_mock import MockerFixture
 

@@ -20,7 +20,8 @@ REFUSAL = "web2 has no place if n2 is lost"
 @pytest.fixture
 def asked(mocker):
     """Return a function that asks for a move that takes the reserve, and what was judged, logged and moved."""
-    judged, logged = [], []
+    judged = []
+    logged = []
     guest = SimpleNamespace(name="web1", nodes=("n1",), param=lambda _name: "live")
     view = SimpleNamespace(target="n2", guest=SimpleNamespace(memory_mib=0.0), path=None)
     preflight = migration_preflight.Preflight(guest="web1", source="n1", target="n2", verdict="live", reasons=())

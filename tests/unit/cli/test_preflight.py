@@ -119,7 +119,8 @@ def test_a_target_is_named_in_either_way_and_once(host, capsys, verb):
     ids=["its-own", "another-guests", "missing"],
 )
 def test_a_preflight_asks_the_target_for_the_definition(host, monkeypatch, text, message):
-    here, there = FakeLibvirt(host), FakeLibvirt(FakeHost())
+    here = FakeLibvirt(host)
+    there = FakeLibvirt(FakeHost())
     monkeypatch.setattr("kvmha.features.migration.context.Libvirt", here)
     there.host.files["/etc/web1.xml"] = FileNotFoundError(2, "") if text is None else text.encode()
     sight = MigrationContext(host)

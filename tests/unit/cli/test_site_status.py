@@ -110,7 +110,8 @@ def test_the_metrics_have_the_site_and_no_collector_fails(capsys):
     ],
 )
 def test_a_cluster_answers_from_its_configuration(checkout, capsys, site, code, line):
-    recorded, host = checkout / "tests/contract/recorded/pacemaker-2.1.5", FakeHost()
+    recorded = checkout / "tests/contract/recorded/pacemaker-2.1.5"
+    host = FakeHost()
     root = cib.parse_tree((recorded / "cluster/well.cib.xml").read_text())
     text = describe("---", "backup: {repository: /srv/own}", "pools: [{name: p, folder: /p}]", site and f"site: {site}")
     stored_description.write(root, text.replace("demo", cib.read_records(root).properties["cluster-name"]))

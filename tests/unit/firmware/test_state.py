@@ -46,7 +46,8 @@ class ScriptedHosts:
 
     def __init__(self, monkeypatch):
         self.hosts = {name: FakeHost() for name in ("n1", "n2", "n3")}
-        self.offline, self.properties = set(), {}
+        self.offline = set()
+        self.properties = {}
         for name, host in self.hosts.items():
             host.files["/proc/sys/kernel/hostname"] = name.encode()
         monkeypatch.setattr(state.crm_mon, "query", self.query_status)
@@ -168,7 +169,8 @@ def test_a_guest_that_was_stopped_before_the_upgrade_gets_the_files_of_the_node_
 def test_a_copy_that_is_not_whole_does_not_count_and_is_sent_again(cluster, damage):
     cluster.run("n1", "first")
     cluster.run("n1", "second")
-    path, files = f"{copies.FOLDER}/{UUID}/{cluster.record.generation}.tar.gz", cluster.hosts["n2"].files
+    path = f"{copies.FOLDER}/{UUID}/{cluster.record.generation}.tar.gz"
+    files = cluster.hosts["n2"].files
     files[path] = damage(files[path])
     cluster.offline = {"n1", "n3"}
     assert cluster.start("n2") == ("first", True)
@@ -195,7 +197,9 @@ def test_few_copies_are_kept_and_an_unchanged_state_makes_none(cluster):
 
 @pytest.mark.parametrize("seed", range(30))
 def test_whatever_nodes_and_clocks_do_a_start_has_the_last_copied_state_or_says_that_it_has_not(cluster, seed):
-    chance, node, last = random.Random(seed), "n1", "0"
+    chance = random.Random(seed)
+    node = "n1"
+    last = "0"
     cluster.run(node, last)
     for step in range(1, 40):
         for host in cluster.hosts.values():

@@ -18,14 +18,17 @@ def test_answers_are_printed_as_they_come():
     host = Host()
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        port, closed_port = server.getsockname()[1], closed.getsockname()[1]
+        port = server.getsockname()[1]
+        closed_port = closed.getsockname()[1]
         targets = (
             ProbeTarget(name="web1", kind=SERVICE, address="127.0.0.1", port=port),
             ProbeTarget(name="down", kind=SERVICE, address="127.0.0.1", port=closed_port),
             ProbeTarget(name="vip", kind=ADDRESS, address="127.0.0.1", port=closed_port),
         )
         pid, fd = host.start_streaming(*client_process.client_argv(targets), env={"PYTHONPATH": PACKAGE})
-        answers, rest, deadline = [], b"", host.now() + 30
+        answers = []
+        rest = b""
+        deadline = host.now() + 30
         try:
             poll = select.poll()
             poll.register(fd, select.POLLIN)

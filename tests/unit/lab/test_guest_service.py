@@ -57,7 +57,8 @@ def test_a_client_is_answered_without_asking(service, client):
 
 
 def test_answers_count_over_all_clients(service, client):
-    first, second = client(), client()
+    first = client()
+    second = client()
     turn(service)
     counted = {parse_answer(connection.recv(1000).decode()).answers for connection in (first, second)}
     assert counted == {1, 2}

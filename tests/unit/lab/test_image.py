@@ -44,7 +44,8 @@ def test_the_archive_is_one_that_the_kernel_unpacks():
 
 
 def _places(archive):
-    place, places = 0, []
+    place = 0
+    places = []
     while (place := archive.find(b"070701", place)) >= 0:
         places.append(place)
         place += 6
@@ -119,7 +120,8 @@ def test_a_full_disk_is_told_with_figures(tmp_path):
 
 
 def test_a_lock_keeps_the_second_one_out(tmp_path):
-    host, path = Host(), f"{tmp_path}/folder/lock"
+    host = Host()
+    path = f"{tmp_path}/folder/lock"
     first, second = (Lock(host, path, timeout_s=0.0, busy_message="taken") for _ in range(2))
     with first, pytest.raises(LabError, match="taken"):
         second.__enter__()
@@ -128,7 +130,8 @@ def test_a_lock_keeps_the_second_one_out(tmp_path):
 
 
 def test_a_lock_whose_folder_was_removed_meanwhile_is_taken_anew(tmp_path):
-    host, path = Host(), f"{tmp_path}/folder/lock"
+    host = Host()
+    path = f"{tmp_path}/folder/lock"
     with Lock(host, path, timeout_s=0.0, busy_message="taken"):
         shutil.rmtree(f"{tmp_path}/folder")
         with Lock(host, path, timeout_s=0.0, busy_message="taken"):

@@ -18,7 +18,8 @@ def test_a_lab_that_is_being_made_is_not_called_interrupted(tmp_path, monkeypatc
     monkeypatch.setenv("KVMHA_LAB_STATE", str(tmp_path))
     monkeypatch.setattr(lab_module, "missing_commands_error", lambda _host: None)
     monkeypatch.setattr(lab_module, "LOCK_TIMEOUT_S", 0.0)
-    host, plan = Host(), make_plan("a")
+    host = Host()
+    plan = make_plan("a")
     host.write(f"{plan.folder}/plan.json", json.dumps(plain(plan)))
     with Lab(host, plan)._lock(), pytest.raises(LabError, match=r"^lab a: another run is changing it$"):
         find_lab(host, "a")

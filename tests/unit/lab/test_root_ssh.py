@@ -13,7 +13,9 @@ class Nodes:
     """A lab whose nodes note what they are given."""
 
     def __init__(self, fails: str = "") -> None:
-        self.host, self.plan, self.fails = Host(), make_plan("demo", nodes=3), fails
+        self.host = Host()
+        self.plan = make_plan("demo", nodes=3)
+        self.fails = fails
         self.given: dict[str, str] = {}
 
     def run(self, name, *argv, timeout, given=""):
@@ -26,7 +28,8 @@ class Nodes:
 
 
 def test_every_node_gets_the_one_key():
-    lab, said = Nodes(), []
+    lab = Nodes()
+    said = []
     root_ssh.allow_root_ssh(lab, lambda *words: said.append(words))
     assert lab.given == {"n1": "KEY\n", "n2": "KEY\n", "n3": "KEY\n"}
     assert said == []
@@ -34,7 +37,8 @@ def test_every_node_gets_the_one_key():
 
 @pytest.mark.parametrize("script", [root_ssh.MAKE_KEY, root_ssh.INSTALL_KEY])
 def test_where_it_fails_the_lab_says_so_and_goes_on(script):
-    lab, said = Nodes(fails=script), []
+    lab = Nodes(fails=script)
+    said = []
     root_ssh.allow_root_ssh(lab, lambda *words: said.append(words))
     ((phase, text),) = said
     assert phase == "note"

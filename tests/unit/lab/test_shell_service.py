@@ -15,7 +15,8 @@ from kvmha.host import Host
 from kvmha.lab import shell_client, shell_service
 
 # It listens on one network interface; every machine has this one.
-INTERFACE, ADDRESS = "lo", "127.0.0.1"
+INTERFACE = "lo"
+ADDRESS = "127.0.0.1"
 
 START = """\
 import sys

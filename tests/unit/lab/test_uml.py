@@ -29,7 +29,8 @@ def test_the_folder_of_hostfs_is_an_absolute_path():
 
 
 def test_a_node_that_does_not_answer_is_named_with_the_end_of_its_console(monkeypatch):
-    host, node = FakeHost(), PLAN.nodes[0]
+    host = FakeHost()
+    node = PLAN.nodes[0]
     host.files[f"{node.folder}/console.log"] = b"Linux\nKernel panic\n"
 
     def hang(*argv, **_how):
@@ -93,7 +94,8 @@ def test_a_guest_on_a_block_device_keeps_nothing_in_a_cache():
 def test_a_guest_has_no_more_pages_than_a_process_of_the_machine_has_mappings():
     # vm.max_map_count is 65530 unless somebody has changed it; a page of such a node's process can be a mapping each.
     domain = ElementTree.fromstring(uml.guest_xml(PLAN.guests[0], suite="bookworm"))
-    memory, code = int(domain.findtext("memory")), int(domain.findtext("features/tcg/tb-cache"))
+    memory = int(domain.findtext("memory"))
+    code = int(domain.findtext("features/tcg/tb-cache"))
     # What else QEMU touches was seen to be less than 64 MiB.
     assert (memory + code + 64) * 256 < 65530
     words = [word.get("value") for word in domain.iter() if word.tag.endswith("}arg")]

@@ -221,7 +221,8 @@ def test_a_reason_holds_nothing_that_xml_cannot(capfd):
 
 
 def test_a_reason_that_cannot_be_said_does_not_change_the_code():
-    saved, (read, write) = os.dup(2), os.pipe()
+    saved = os.dup(2)
+    (read, write) = os.pipe()
     os.close(read)
     os.dup2(write, 2)
     try:

@@ -21,7 +21,8 @@ DONE = UpkeepRecord(
     offsite_verified_at=NOW - DAY_S, first_at=NOW - 90 * DAY_S,
 )  # fmt: skip
 AT_NIGHT = KNOWN.settings.replace(window="22:00-06:00")
-WEEK_AGO, LONG_AGO = NOW - 7 * DAY_S, NOW - 20 * DAY_S
+WEEK_AGO = NOW - 7 * DAY_S
+LONG_AGO = NOW - 20 * DAY_S
 
 
 def after(settings=KNOWN.settings, **changes):

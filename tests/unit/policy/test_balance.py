@@ -21,7 +21,8 @@ from kvmha.policy.balance import (
 )
 
 NOW = 100 * DAY_S
-WEB, DB = RunningGuest(name="web", node="n1"), RunningGuest(name="db", node="n1")
+WEB = RunningGuest(name="web", node="n1")
+DB = RunningGuest(name="db", node="n1")
 SHORT = NodeLoad(cpus=4, wanted={"web": 2.0, "db": 4.0}, waiting=2.0)
 EMPTY = NodeLoad(cpus=4, wanted={}, waiting=0.0)
 UNEVEN = {"n1": SHORT, "n2": EMPTY}
@@ -104,7 +105,10 @@ def simulate(seed, *, has_failovers):
         name: RunningGuest(name=name, node=rng.choice(nodes), prefers=rng.choice(("", *nodes)))
         for name in "abcdef"[: rng.randint(2, 6)]
     }
-    past, now, history, wanted = (), NOW, [], {}
+    past = ()
+    now = NOW
+    history = []
+    wanted = {}
     for step in range(120):
         now += rng.choice((900, 3600, DAY_S / 2, DAY_S, 3 * DAY_S))
         if not step or rng.random() < 0.3:
@@ -145,5 +149,6 @@ def test_no_guest_is_touched_twice_in_a_day_whatever_else_moves_it():
         last = {}
         for move, _ in simulate(seed, has_failovers=True)[0]:
             assert move.at - last.get(move.guest, 0.0) >= DAY_S, f"seed {seed}: {move}"
-            last[move.guest], count = move.at, count + 1
+            last[move.guest] = move.at
+            count = count + 1
     assert count > 500

@@ -10,12 +10,11 @@ from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network.guest_networks import why_cut
 from tests.fakes import FakeHost
 
-BRIDGE, GUEST = Link(index=1, name="br1", kind="bridge"), Link(index=2, name="vnet0", kind="tun", master=1)
+BRIDGE = Link(index=1, name="br1", kind="bridge")
+GUEST = Link(index=2, name="vnet0", kind="tun", master=1)
 CARD = Link(index=3, name="eth1", has_carrier=False)
-BOND, VLAN = (
-    Link(index=4, name="bond0", kind="bond", master=1),
-    Link(index=5, name="v7", kind="vlan", master=1, below=3),
-)
+BOND = Link(index=4, name="bond0", kind="bond", master=1)
+VLAN = Link(index=5, name="v7", kind="vlan", master=1, below=3)
 
 
 @pytest.mark.parametrize(
@@ -48,7 +47,8 @@ def test_a_network_is_cut_if_it_has_uplinks_and_none_works(links, is_cut):
     ],
 )
 def test_a_bridge_of_open_vswitch_is_cut_as_any_other(ports, is_cut):
-    host, bridge = FakeHost(), Link(index=7, name="br1", kind="openvswitch", is_up=False)
+    host = FakeHost()
+    bridge = Link(index=7, name="br1", kind="openvswitch", is_up=False)
     host.commands["ovs-vsctl", "br-to-parent", "br1"] = "br0\n"
     host.commands["ovs-vsctl", "list-ifaces", "br0"] = ports.replace(" ", "\n")
     host.commands["ovs-vsctl", "--bare", "--columns=name", "find", "Interface", "ofport=-1"] = "gone0\n"
@@ -68,7 +68,8 @@ def test_a_bridge_misses_its_uplink_but_no_container_and_a_new_one_nothing(kind,
 
 @pytest.mark.parametrize(("bridge", "links"), [("", ["eth1"]), ("<bridge name='virbr1'/>", ["virbr1"])])
 def test_a_network_of_libvirt_has_a_bridge_or_cards(bridge, links):
-    host, network = FakeHost(), f"<network><forward><interface dev='eth1'/></forward>{bridge}</network>"
+    host = FakeHost()
+    network = f"<network><forward><interface dev='eth1'/></forward>{bridge}</network>"
     host.files[f"{network_bridges.FOLDER}/lan.xml"] = f"<networkstatus>{network}</networkstatus>".encode()
     assert network_bridges.read_links(host, "lan") == links
 

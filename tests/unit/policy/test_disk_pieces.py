@@ -73,13 +73,15 @@ def test_a_piece_within_a_hole_is_zeros_whatever_was_there():
 def test_a_changed_byte_is_in_a_new_piece_or_a_hole(data):
     size = data.draw(st.integers(1, 40 * MIB))
     part = st.tuples(st.integers(0, size - 1), st.integers(1, size)).map(lambda p: (p[0], min(p[1], size - p[0])))
-    changed, holes = data.draw(st.lists(part, max_size=4)), data.draw(st.lists(part, max_size=4))
+    changed = data.draw(st.lists(part, max_size=4))
+    holes = data.draw(st.lists(part, max_size=4))
     result = stamps(size=size, changed=changed, zeros=holes)
     for start, length in changed:
         for byte in (start, start + length - 1, start + length // 2):
             assert result[byte // SMALLEST] in (100, ZEROS)
     for index, stamp in enumerate(result):
-        first, last = index * SMALLEST, min((index + 1) * SMALLEST, size)
+        first = index * SMALLEST
+        last = min((index + 1) * SMALLEST, size)
         if stamp == ZEROS:
             covered = first
             for start, length in sorted(holes):
@@ -90,15 +92,18 @@ def test_a_changed_byte_is_in_a_new_piece_or_a_hole(data):
 
 @pytest.mark.parametrize("interval_s", [6 * 3600, 86_400, 7 * 86_400])
 def test_every_piece_is_read_again_within_a_month_and_each_backup_has_its_share(interval_s):
-    count, at = 500, 1.8e9
+    count = 500
+    at = 1.8e9
     size = count * disk_pieces.SMALLEST
     stamps = disk_pieces.plan_pieces(size, changed=None, zeros=(), before={}, span=(0, at)).stamps
     # Every tenth was found to be zeros, and is left out.
-    stamps, unread = {index: stamp for index, stamp in stamps.items() if index % 10}, set(range(count))
+    stamps = {index: stamp for index, stamp in stamps.items() if index % 10}
+    unread = set(range(count))
     for _ in range(-(-disk_pieces.CHECK_S // interval_s)):
         plan = disk_pieces.plan_pieces(size, changed=(), zeros=(), before=stamps, span=(at, at + interval_s))
         assert plan.checked == {index for index, stamp in plan.stamps.items() if stamp != stamps.get(index)}
         assert 0 < len(plan.checked) <= count * interval_s / disk_pieces.CHECK_S + 4
         stamps = {index: stamp for index, stamp in plan.stamps.items() if index % 10}
-        at, unread = at + interval_s, unread - plan.checked
+        at = at + interval_s
+        unread = unread - plan.checked
     assert unread == set()

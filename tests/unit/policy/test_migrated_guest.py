@@ -7,7 +7,8 @@ import pytest
 from kvmha.policy import migrated_guest
 from kvmha.policy.migrated_guest import CHANGED, UNREACHABLE, WELL, GuestView, NetworkView
 
-MAC, OTHER = "52:54:00:00:00:07", "52:54:00:00:00:08"
+MAC = "52:54:00:00:00:07"
+OTHER = "52:54:00:00:00:08"
 BEFORE = GuestView(services={"probe": ""}, owners={"192.0.2.7": MAC})
 CARD = NetworkView(mac=MAC, is_learnt=True, stray_frames=0)
 

@@ -46,7 +46,10 @@ limits_of_all_kinds = st.builds(
 @given(st.sampled_from(sorted(SCHEDULES)), limits_of_all_kinds, st.lists(samples | st.none()), st.booleans())
 def test_whatever_libvirt_says_the_pause_keeps_its_limit_and_the_move_its_deadline(name, limits, seen, obeys):
     """None is a look that libvirt did not answer; without ``obeys`` it refuses every step."""
-    schedule, course, at, ended = SCHEDULES[name], start_course(SCHEDULES[name], limits), 0.0, None
+    schedule = SCHEDULES[name]
+    course = start_course(SCHEDULES[name], limits)
+    at = 0.0
+    ended = None
     assert course.downtime_ms <= limits.downtime_ms
     for position in range(1000):
         sample = seen[position] if position < len(seen) else None
@@ -68,7 +71,10 @@ class Guest:
     """A guest that writes at a steady rate into part of its memory, on a path of a steady speed; TCG knows no pause."""
 
     def __init__(self, *, memory=256.0, dirty=0.0, hot=None, speed=100.0, silent_from=1e9):
-        self.memory, self.dirty, self.hot, self.speed = memory, dirty, hot or memory, speed
+        self.memory = memory
+        self.dirty = dirty
+        self.hot = hot or memory
+        self.speed = speed
         self.silent_from = silent_from
 
     def move(self, name, *, downtime_ms=300, deadline_s=100.0, may_post_copy=False):
@@ -76,14 +82,22 @@ class Guest:
         schedule = SCHEDULES[name]
         limits = MigrationLimits(downtime_ms=downtime_ms, deadline_s=deadline_s, may_post_copy=may_post_copy)
         course = start_course(schedule, limits)
-        at, number, left, sent, allowed = 0.0, 1, self.memory, 0.0, [course.downtime_ms]
+        at = 0.0
+        number = 1
+        left = self.memory
+        sent = 0.0
+        allowed = [course.downtime_ms]
         written = 0.0
         while True:
             moved = 0.0 if at >= self.silent_from else min(left, self.speed * LOOK_INTERVAL_S)
-            left, sent, written = left - moved, sent + moved, min(written + self.dirty * LOOK_INTERVAL_S, self.hot)
+            left = left - moved
+            sent = sent + moved
+            written = min(written + self.dirty * LOOK_INTERVAL_S, self.hot)
             at += LOOK_INTERVAL_S
             if left <= 0:
-                number, left, written = number + 1, written, 0.0
+                number = number + 1
+                left = written
+                written = 0.0
                 if course.is_post_copy or left <= self.speed * course.downtime_ms / 1000:
                     return "over", at, allowed
             sample = MigrationSample(
@@ -96,7 +110,8 @@ class Guest:
             if step.act == RAISE:
                 allowed.append(step.downtime_ms)
             if step.act == POST_COPY:
-                written, self.dirty = 0.0, 0.0
+                written = 0.0
+                self.dirty = 0.0
             if step.act in (ABORT, LEAVE):
                 return step.reason, at, allowed
 
@@ -156,7 +171,8 @@ def test_a_guest_whose_rounds_are_long_goes_over_before_it_is_too_late(name, dir
 
 def test_a_guest_that_is_about_to_arrive_by_itself_is_not_sent_over_early():
     guest = Guest(memory=2300.0, dirty=10.0, hot=96.0, speed=24.0)
-    schedule, limits = SCHEDULES["default"], MigrationLimits(downtime_ms=300, deadline_s=160.0, may_post_copy=True)
+    schedule = SCHEDULES["default"]
+    limits = MigrationLimits(downtime_ms=300, deadline_s=160.0, may_post_copy=True)
     assert guest.move("default", deadline_s=limits.deadline_s, may_post_copy=True)[0] == "over"
     assert guest.dirty == 10.0, "it never ran over there while its memory was here"
     assert schedule.post_copy_after * limits.deadline_s > 2300.0 / 24.0
@@ -177,7 +193,8 @@ def test_a_path_on_which_nothing_moves_is_given_up(name, seconds):
 
 def test_a_move_that_is_silent_for_a_minute_and_goes_on_is_not_given_up():
     """As a guest on DRBD was, on nodes with one slow processor: nothing was sent for more than thirty seconds."""
-    schedule, limits = SCHEDULES["default"], MigrationLimits(downtime_ms=300, deadline_s=300.0)
+    schedule = SCHEDULES["default"]
+    limits = MigrationLimits(downtime_ms=300, deadline_s=300.0)
     course = start_course(schedule, limits)
     for at in range(10, 71, 10):
         sample = MigrationSample(

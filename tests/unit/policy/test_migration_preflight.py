@@ -20,7 +20,8 @@ from kvmha.policy.migration_preflight import (
 )
 from kvmha.policy.processors import CpuComparison
 
-N1, N2 = ClusterNode(name="n1", is_online=True), ClusterNode(name="n2", is_online=True)
+N1 = ClusterNode(name="n1", is_online=True)
+N2 = ClusterNode(name="n2", is_online=True)
 WELL = PreflightContext(
     guest=MigratingGuest(name="web1", nodes=("n1",), memory_mib=4096.0, keeps_running=True, transport="tls"),
     target="n2",

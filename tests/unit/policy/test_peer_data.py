@@ -31,7 +31,9 @@ class Node:
 
     def __init__(self, name):
         self.name = name
-        self.is_on, self.is_clean, self.is_up = True, True, True
+        self.is_on = True
+        self.is_clean = True
+        self.is_up = True
         self.fenced = 0.0
         self.role = SECONDARY
         self.holds = frozenset()
@@ -54,13 +56,16 @@ class World:
     """Two nodes, one replication link, and a cluster network that always works."""
 
     def __init__(self, *, fences):
-        self.a, self.b = Node("a"), Node("b")
+        self.a = Node("a")
+        self.b = Node("b")
         self.fences = fences
-        self.is_plugged, self.is_connected = True, True
+        self.is_plugged = True
+        self.is_connected = True
         self.acknowledged = frozenset()
         self.given_up = ""
         """Who has not heard yet that an administrator went on without it."""
-        self.now, self.count = 1000.0, 0
+        self.now = 1000.0
+        self.count = 0
         for node in (self.a, self.b):
             self.look(node)
 
@@ -159,22 +164,28 @@ class World:
         self.look(node)
 
     def do_cut(self, node):
-        node.is_on, node.is_up, node.is_clean = False, False, False
+        node.is_on = False
+        node.is_up = False
+        node.is_clean = False
         self.part(node)
 
     def do_fence(self, node):
         """A node that is lost is made sure of; one that works is not fenced here."""
         if not node.is_on:
-            node.is_clean, node.fenced = True, self.now
+            node.is_clean = True
+            node.fenced = self.now
 
     def part(self, node):
         self.disconnect()
-        node.role, node.may_go_on = SECONDARY, False
+        node.role = SECONDARY
+        node.may_go_on = False
 
     def do_boot(self, node):
         if node.is_on:
             return
-        node.is_on, node.is_clean, node.word = True, True, ""
+        node.is_on = True
+        node.is_clean = True
+        node.word = ""
         if self.other(node).is_on:
             node.forbids = self.other(node).forbids
         self.do_start(node)
@@ -182,7 +193,8 @@ class World:
     def do_start(self, node):
         if not node.is_on or node.is_up:
             return
-        node.is_up, node.role = True, SECONDARY
+        node.is_up = True
+        node.role = SECONDARY
         self.count += 1
         node.life = f"{node.name}/{self.count}"
         self.connect()
@@ -216,11 +228,13 @@ class World:
 
     def is_split(self):
         """Tell whether DRBD has given the connection up, because each side has what the other one lacks."""
-        a, b = self.a, self.b
+        a = self.a
+        b = self.b
         return self.could_meet() and (a.holds | b.holds not in (a.holds, b.holds) or a.role == b.role == PRIMARY)
 
     def connect(self):
-        a, b = self.a, self.b
+        a = self.a
+        b = self.b
         if not self.could_meet() or self.is_split() or not (a.is_whole or b.is_whole):
             return
         newest = a.holds | b.holds
@@ -241,13 +255,15 @@ class World:
     def release(self):
         """Forget what was kept while the two were not the same."""
         for node in (self.a, self.b):
-            node.forbids, node.has_generation = "", False
+            node.forbids = ""
+            node.has_generation = False
 
     def do_sync(self):
         """End a resynchronisation, if there is one."""
         for node in (self.a, self.b):
             if self.is_connected and not node.is_whole:
-                node.holds, node.is_whole = self.other(node).holds, True
+                node.holds = self.other(node).holds
+                node.is_whole = True
                 self.other(node).has_older_peer = False
                 self.release()
 
@@ -288,11 +304,13 @@ class World:
             self.handle(node)
             if not node.may_go_on:
                 return
-        node.role, node.has_generation = PRIMARY, not self.is_connected
+        node.role = PRIMARY
+        node.has_generation = not self.is_connected
         if known.accepted:
             # DRBD begins a new generation, which no other disk has.
             self.count += 1
-            node.holds, node.is_whole = node.holds | {self.count}, True
+            node.holds = node.holds | {self.count}
+            node.is_whole = True
         self.look(node)
         if self.given_up == node.name and not peer.is_on:
             # It cannot know, and whoever accepted the loss has been told so.
@@ -323,7 +341,8 @@ def shape(world):
 def explore(actions, *, fences, story, depth=DEPTH):
     """Let everything happen in every order after a story, each state of the world once; return how many there were."""
     begun = run(story, fences=fences)
-    seen, front = {shape(begun)}, [begun]
+    seen = {shape(begun)}
+    front = [begun]
     for _ in range(depth):
         following = []
         for world in front:
@@ -452,7 +471,8 @@ def test_nobody_has_to_tell_of_the_demotion_before_a_stop():
 
 def test_a_peer_that_was_promoted_and_lost_between_two_looks_was_promoted_when_it_was_lost():
     world = World(fences=True)
-    world.a.role, world.is_connected = PRIMARY, False
+    world.a.role = PRIMARY
+    world.is_connected = False
     world.look(world.b)
     assert world.b.known.of("a").role == PRIMARY
 

@@ -14,7 +14,8 @@ START = 1_800_000_000
 
 def days_left(hours, added, *, room=100.0, clock=lambda hour: 0, metadata=lambda hour: 0.0):
     """Return the prediction after so many hours in which ``added(hour)`` GB were written, with so many GB left."""
-    history, used = (), 500.0
+    history = ()
+    used = 500.0
     for hour in range(hours + 1):
         used += added(hour)
         use = PoolUse(size=round((used + room) * 1e9), used=round(used * 1e9), metadata_percent=metadata(hour))

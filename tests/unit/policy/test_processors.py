@@ -20,7 +20,9 @@ def node(model, *more, vendor="Intel", version=9_000_000, kind="kvm", models=("H
     )  # fmt: skip
 
 
-OLD, NEW, AMD = node("Haswell", "pcid"), node("Haswell", "pcid", "avx512f", "invtsc"), node("EPYC", vendor="AMD")
+OLD = node("Haswell", "pcid")
+NEW = node("Haswell", "pcid", "avx512f", "invtsc")
+AMD = node("EPYC", vendor="AMD")
 OWN = Cpu(mode="host-passthrough")
 
 

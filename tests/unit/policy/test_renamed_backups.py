@@ -13,7 +13,8 @@ from kvmha.features.backup import manual_removal, removal
 from kvmha.policy.backup_plan import DAY_S, BackupSettings
 from kvmha.tools.restic import Snapshot
 
-A, B = "aaaaaaaa-0000-4000-8000-000000000001", "bbbbbbbb-0000-4000-8000-000000000002"
+A = "aaaaaaaa-0000-4000-8000-000000000001"
+B = "bbbbbbbb-0000-4000-8000-000000000002"
 
 SETTINGS = BackupSettings(repository="/srv/guests", password_file="/key", keep={"daily": 1}, keep_within_s=0)
 
@@ -57,7 +58,8 @@ class Repository:
 @pytest.mark.parametrize("days", [(1, 2), (2, 1)])
 def test_a_standby_follows_renames_in_turn(days):
     own = Repository()
-    first, second = own.back_up("web1", A, days[0]), own.back_up("web2", B, days[1])
+    first = own.back_up("web1", A, days[0])
+    second = own.back_up("web2", B, days[1])
     differences.follow_rename(own, own.find(first), "old")
     differences.follow_rename(own, own.find(second), "web1")
     assert own.names() == {(A, "old"), (B, "web1")}
@@ -85,7 +87,8 @@ def test_a_rename_leaves_the_backups_of_an_earlier_guest_of_that_name():
 
 def test_a_name_means_the_guest_that_has_got_it_last():
     own = Repository()
-    mine, earlier = own.back_up("web2", B, 1), own.back_up("web1", A, 2)
+    mine = own.back_up("web2", B, 1)
+    earlier = own.back_up("web1", A, 2)
     catalog.note_rename(own, "web2", "web1", 3 * DAY_S, B)
     assert (own.open().newest("web1").id, own.open().newest("web1", 2.5 * DAY_S).id) == (mine, mine)
     assert [each.id for each in manual_removal._choose(own.open("web1"), "web1", [], ())] == [mine]

@@ -7,8 +7,10 @@ import pytest
 from kvmha.policy.guest import GuestState
 from kvmha.policy.run_state import ClusterGuest, LibvirtAnswers, judge_run_state
 
-RUNS, ASLEEP = GuestState(state="running", reason="booted"), GuestState(state="pmsuspended")
-PAUSED, MOVING = GuestState(state="paused", reason="user"), GuestState(state="paused", reason="migration")
+RUNS = GuestState(state="running", reason="booted")
+ASLEEP = GuestState(state="pmsuspended")
+PAUSED = GuestState(state="paused", reason="user")
+MOVING = GuestState(state="paused", reason="migration")
 
 ON_ONE = ClusterGuest(name="web1", nodes=("n1",))
 ON_TWO = ClusterGuest(name="web1", nodes=("n1", "n2"))

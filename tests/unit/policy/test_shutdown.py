@@ -9,7 +9,8 @@ from kvmha.policy.shutdown import UpsState, Wave, can_drain, cut_times, format_w
 AFTER = {"web1": ("db1",), "web2": ("db1",), "db1": ("router",), "router": ()}
 WAVES = stop_waves(AFTER, {"web1": 60, "web2": 90, "db1": 150, "router": 60})
 
-MAINS, BATTERY = UpsState(is_on_battery=False), UpsState(is_on_battery=True)
+MAINS = UpsState(is_on_battery=False)
+BATTERY = UpsState(is_on_battery=True)
 
 
 def test_guests_stop_in_the_reverse_of_their_start():

@@ -14,7 +14,9 @@ from kvmha.policy.pulled_backups import backup_error, parse_pieces, plan_change
 from kvmha.policy.site import TAKEN, Pull, Replica, SiteState, format_slow_line
 from kvmha.policy.stored_backups import Backup, choose_outdated
 
-MIB, GIB, NOW = 1 << 20, 1 << 30, 1_800_000_000.0
+MIB = 1 << 20
+GIB = 1 << 30
+NOW = 1_800_000_000.0
 
 UUID, OTHER = (f"6a1f5c1e-0000-4000-8000-00000000000{number}" for number in (1, 2))
 
@@ -60,7 +62,9 @@ def test_a_change_empties_just_what_no_piece_covers_any_more(seed):
     choose = random.Random(seed)
     sizes = [choose.choice((9 * MIB, 70 * MIB, 513 * GIB)) for _ in range(2)]
     old, new = ({index for index in range(min(count_pieces(size), 20)) if choose.random() < 0.5} for size in sizes)
-    change, before, after = plan_change(old, sizes[0], new, sizes[1]), list_mib(old, sizes[0]), list_mib(new, sizes[1])
+    change = plan_change(old, sizes[0], new, sizes[1])
+    before = list_mib(old, sizes[0])
+    after = list_mib(new, sizes[1])
     emptied = [mib for start, length in change.zeros for mib in range(start // MIB, (start + length) // MIB)]
     assert emptied == sorted(before - after)
     assert (change.size, change.growth) == (len(after) * MIB, len(after - before) * MIB)
@@ -72,7 +76,8 @@ def test_a_guest_with_two_names_has_the_later_one_and_a_backup_that_is_aside_is_
 
 
 def test_an_earlier_date_is_no_step_back_after_a_clock_was_set_right():
-    held, later = backup(), backup(NOW - 600)
+    held = backup()
+    later = backup(NOW - 600)
     assert not site_pull.is_backward(REPLICA, [held, later], later)
     assert site_pull.is_backward(REPLICA, [later], later)
 

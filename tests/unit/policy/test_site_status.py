@@ -9,7 +9,8 @@ from kvmha.policy.backup_records import UpkeepRecord
 from kvmha.policy.site import Pull, Rehearsal, Replica, SiteSettings, SiteState
 from kvmha.policy.site_switch import Absence, Watch
 
-NOW, DAY = 1_800_000_000.0, 86_400
+NOW = 1_800_000_000.0
+DAY = 86_400
 SETTINGS = SiteSettings(of="demo", password_file="/key")
 WEB1 = Replica(
     guest="web1", uuid="u", backup="b", at=NOW - 1300, every_s=900, first_at=NOW - 200 * DAY,
@@ -91,7 +92,8 @@ def test_the_repository_of_a_single_machine_is_judged_here_as_nothing_else_does(
 
 
 def test_the_line_is_too_slow_for_the_sum_of_the_guests_that_are_at_home():
-    one, other = WEB1.replace(change_rate=600), WEB1.replace(guest="web2", change_rate=600)
+    one = WEB1.replace(change_rate=600)
+    other = WEB1.replace(guest="web2", change_rate=600)
     (problem,) = judge(one, other).problems
     assert "too slow" in problem
     assert judge(one, other.replace(state="taken")).problems == ()
@@ -114,6 +116,7 @@ def test_a_home_that_has_never_asked_its_standby_site_is_not_well(watch):
 
 
 def test_a_guest_at_both_sites_is_not_hidden_by_another_that_has_had_its_name():
-    settings, twice = SiteSettings(standby="lyon", password_file="/key"), Absence(guest="web2", is_twice=True)
+    settings = SiteSettings(standby="lyon", password_file="/key")
+    twice = Absence(guest="web2", is_twice=True)
     for other in (Absence(guest="web1", is_away=True), Absence(guest="web2")):
         assert site_status.judge_home(settings, ["web2"], ["web1"], now=NOW, absences=[twice, other]).twice == ("web2",)

@@ -7,7 +7,10 @@ import pytest
 from kvmha.policy import split_brain
 from kvmha.policy.split_brain import SplitReplica, compare_data, format_duration, format_kib, why_not_discard
 
-COMMON, ONE, OTHER, NONE = "66389A5C7B517562", "16BD152E83A22EB8", "B09805DDEAE622E4", "0" * 16
+COMMON = "66389A5C7B517562"
+ONE = "16BD152E83A22EB8"
+OTHER = "B09805DDEAE622E4"
+NONE = "0" * 16
 
 
 def side(node="n1", *, current=ONE, base=COMMON, role="Secondary", disk="UpToDate", connection="StandAlone", **more):

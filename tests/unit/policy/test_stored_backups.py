@@ -46,7 +46,10 @@ def test_each_night_keeps_its_backup_and_one_by_hand_displaces_none():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_a_removal_now_and_then_keeps_what_one_at_the_end_would(seed):
-    chance, at, made, left = random.Random(seed), 1.8e9, [], []
+    chance = random.Random(seed)
+    at = 1.8e9
+    made = []
+    left = []
     for _ in range(200):
         at += chance.choice((600, 3600, DAY_S, 9 * DAY_S))
         made.append(backup(at, is_protected=chance.random() < 0.02))

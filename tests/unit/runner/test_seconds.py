@@ -8,7 +8,8 @@ from tests.runner import seconds
 
 
 def test_a_file_has_its_seconds_without_the_shared_lab_and_none_after_a_failure():
-    watch, lines = seconds.Stopwatch(), []
+    watch = seconds.Stopwatch()
+    lines = []
     watch.shared_s = 100.0
     for name, duration, failed in (("a", 104.0, False), ("a", 6.0, False), ("b", 50.0, True), ("c", 1.0, False)):
         watch.pytest_runtest_logreport(SimpleNamespace(nodeid=f"tests/{name}.py::t", duration=duration, failed=failed))

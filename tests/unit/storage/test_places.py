@@ -54,7 +54,8 @@ def host():
     host.files[mountinfo.PATH] = MOUNTS.encode()
     host.links.update({"/var/images": "/srv/shared", f"{BLOCK}/sdd1": "../../block/sdd/sdd1"})
     for minor, (path, (name, files)) in enumerate(DEVICES.items()):
-        host.devices[path], host.links[f"{BY_NUMBER}/253:{minor}"] = (253, minor), f"../../block/{name}"
+        host.devices[path] = (253, minor)
+        host.links[f"{BY_NUMBER}/253:{minor}"] = f"../../block/{name}"
         host.files.update({f"{BLOCK}/{name}/{file}": text.encode() for file, text in files.items()})
     return host
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.hosts import (
     file_servers,
     machine,
@@ -14,7 +16,6 @@ from kvmha.cluster.check.hosts import (
 )
 from kvmha.cluster.check.rule import Report, Rule, run_rules
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.facts import Facts
 
@@ -35,6 +36,10 @@ def check_hosts(facts: Facts) -> Report:
     """Return the findings about the hosts of a cluster, and what could not be checked."""
     findings, unknown, _, rule_count = run_rules(facts, HOST_RULES)
     return Report(
-        source=facts.source, findings=tuple(findings), unknown=tuple(unknown), rules=rule_count, elsewhere=(),
+        source=facts.source,
+        findings=tuple(findings),
+        unknown=tuple(unknown),
+        rules=rule_count,
+        elsewhere=(),
         recovery=(),
-    )  # fmt: skip
+    )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts
 from kvmha.cluster.check.operations import find_short_timeout
 from kvmha.cluster.check.remedies import set_timeout
@@ -9,7 +11,6 @@ from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, Problem, Rule
 from kvmha.policy.host_facts import NFS
 from kvmha.remedy import advise, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -95,20 +96,44 @@ def _check_selinux_boolean(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="locks-outlast-start", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_locks_outlast,
-         reads=("lock_s",),
-         looks_at="How long a file server keeps the locks of a lost node, against the start of each guest.",
-         why="A guest whose starts have failed stays down."),
-    Rule(id="selinux-boolean", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_selinux_boolean,
-         reads=("missing_boolean",),
-         looks_at="virt_use_nfs, virt_use_samba and virt_use_fusefs, where SELinux is enforcing.",
-         why="The guest does not start on a node where the boolean is off."),
-    Rule(id="long-lease", severity=NOTE, area=AREA, needs=(CIB, NODES), find=_check_long_lease,
-         reads=("lock_s",),
-         looks_at="The lease of NFS, and its equivalent in CephFS and GlusterFS, against half a minute.",
-         why="Every failover waits until the lease expires."),
-    Rule(id="root-squash", severity=NOTE, area=AREA, needs=(CIB, NODES), find=_check_root_squash,
-         reads=("is_refused_to_root",),
-         looks_at="Whether an NFS server refuses guests' disks to root.",
-         why="A file that root creates on such an export belongs to the user nobody, and QEMU cannot write to it."),
-)  # fmt: skip
+    Rule(
+        id="locks-outlast-start",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_locks_outlast,
+        reads=("lock_s",),
+        looks_at="How long a file server keeps the locks of a lost node, against the start of each guest.",
+        why="A guest whose starts have failed stays down.",
+    ),
+    Rule(
+        id="selinux-boolean",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_selinux_boolean,
+        reads=("missing_boolean",),
+        looks_at="virt_use_nfs, virt_use_samba and virt_use_fusefs, where SELinux is enforcing.",
+        why="The guest does not start on a node where the boolean is off.",
+    ),
+    Rule(
+        id="long-lease",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_long_lease,
+        reads=("lock_s",),
+        looks_at="The lease of NFS, and its equivalent in CephFS and GlusterFS, against half a minute.",
+        why="Every failover waits until the lease expires.",
+    ),
+    Rule(
+        id="root-squash",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_root_squash,
+        reads=("is_refused_to_root",),
+        looks_at="Whether an NFS server refuses guests' disks to root.",
+        why="A file that root creates on such an export belongs to the user nobody, and QEMU cannot write to it.",
+    ),
+)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
 from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule
 from kvmha.package_names import APT
 from kvmha.remedy import SHELL, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -106,13 +107,16 @@ def _check_zoned_disk(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_kernel_differs(facts: Facts) -> Iterator[RuleResult]:
     kernels = {node: host.kernel or "" for node, host in known_hosts(facts, "kernel")}
-    for name in kernels if len(set(kernels.values())) > 1 else ():
-        yield Problem(
-            subject=name,
-            message="different kernels: a guest may migrate in one direction only",
-            chain=", ".join(f"{node}: {kernel}" for node, kernel in kernels.items()),
-            by_hand=("reboot the nodes that wait for their new kernel, one after the other, each after kvmha drain",),
-        )
+    if len(set(kernels.values())) > 1:
+        for name in kernels:
+            yield Problem(
+                subject=name,
+                message="different kernels: a guest may migrate in one direction only",
+                chain=", ".join(f"{node}: {kernel}" for node, kernel in kernels.items()),
+                by_hand=(
+                    "reboot the nodes that wait for their new kernel, one after the other, each after kvmha drain",
+                ),
+            )
 
 
 def _check_microcode_differs(facts: Facts) -> Iterator[RuleResult]:
@@ -121,17 +125,18 @@ def _check_microcode_differs(facts: Facts) -> Iterator[RuleResult]:
         if host.microcode:
             by_model.setdefault(host.processor or "", {})[node] = host.microcode
     for model, versions in by_model.items():
-        for name in versions if len(set(versions.values())) > 1 else ():
-            yield Problem(
-                subject=name,
-                message="different microcode for the same processor, which may add or remove features: a guest may "
-                "migrate in one direction only",
-                chain=f"{model}: " + ", ".join(f"{node}: {version}" for node, version in versions.items()),
-                by_hand=(
-                    "install the same microcode on all nodes (Debian: intel-microcode or amd64-microcode; RHEL: "
-                    "microcode_ctl); then reboot them one after the other, each after kvmha drain",
-                ),
-            )
+        if len(set(versions.values())) > 1:
+            for name in versions:
+                yield Problem(
+                    subject=name,
+                    message="different microcode for the same processor, which may add or remove features: a guest may "
+                    "migrate in one direction only",
+                    chain=f"{model}: " + ", ".join(f"{node}: {version}" for node, version in versions.items()),
+                    by_hand=(
+                        "install the same microcode on all nodes (Debian: intel-microcode or amd64-microcode; RHEL: "
+                        "microcode_ctl); then reboot them one after the other, each after kvmha drain",
+                    ),
+                )
 
 
 def _check_unattended_upgrades(facts: Facts) -> Iterator[RuleResult]:
@@ -168,28 +173,76 @@ def _check_cockpit_machines(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="unattended-upgrades", severity=WARNING, area=AREA, needs=(NODES,), find=_check_unattended_upgrades,
-         looks_at="Whether unattended-upgrades or dnf-automatic would install corosync or Pacemaker.",
-         why="A node whose corosync restarts may be fenced."),
-    Rule(id="cockpit-machines", severity=WARNING, area=AREA, needs=(NODES,), find=_check_cockpit_machines,
-         looks_at="Whether Cockpit's page for libvirt is installed.",
-         why="The cluster starts a guest again that was shut down or migrated there."),
-    Rule(id="steal", severity=WARNING, area=AREA, needs=(NODES,), find=_check_steal,
-         looks_at="Steal time: processor time that this host's hypervisor gave to other machines.",
-         why="A host that waits for its processor passes the token too late."),
-    Rule(id="stalls", severity=WARNING, area=AREA, needs=(NODES,), find=_check_stalls,
-         looks_at="How long processes waited for memory and disks in the last five minutes.",
-         why="Guests and their monitors are among the processes that wait."),
-    Rule(id="zoned-disk", severity=WARNING, area=AREA, needs=(NODES,), find=_check_zoned_disk,
-         looks_at="Disks that report being written in zones.",
-         why="Zoned disks are made for long sequential writes."),
-    Rule(id="microcode-differs", severity=WARNING, area=AREA, needs=(NODES,), find=_check_microcode_differs,
-         looks_at="The microcode of nodes with the same processor.",
-         why="QEMU refuses a guest whose processor features are missing."),
-    Rule(id="slow-clock", severity=WARNING, area=AREA, needs=(NODES,), find=_check_slow_clock,
-         looks_at="The kernel's clock source.",
-         why="Databases and the network stack read the time very often."),
-    Rule(id="kernel-differs", severity=NOTE, area=AREA, needs=(NODES,), find=_check_kernel_differs,
-         looks_at="The kernels that the nodes run.",
-         why="KVM of an older kernel may lack a feature that a guest uses."),
-)  # fmt: skip
+    Rule(
+        id="unattended-upgrades",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_unattended_upgrades,
+        looks_at="Whether unattended-upgrades or dnf-automatic would install corosync or Pacemaker.",
+        why="A node whose corosync restarts may be fenced.",
+    ),
+    Rule(
+        id="cockpit-machines",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_cockpit_machines,
+        looks_at="Whether Cockpit's page for libvirt is installed.",
+        why="The cluster starts a guest again that was shut down or migrated there.",
+    ),
+    Rule(
+        id="steal",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_steal,
+        looks_at="Steal time: processor time that this host's hypervisor gave to other machines.",
+        why="A host that waits for its processor passes the token too late.",
+    ),
+    Rule(
+        id="stalls",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_stalls,
+        looks_at="How long processes waited for memory and disks in the last five minutes.",
+        why="Guests and their monitors are among the processes that wait.",
+    ),
+    Rule(
+        id="zoned-disk",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_zoned_disk,
+        looks_at="Disks that report being written in zones.",
+        why="Zoned disks are made for long sequential writes.",
+    ),
+    Rule(
+        id="microcode-differs",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_microcode_differs,
+        looks_at="The microcode of nodes with the same processor.",
+        why="QEMU refuses a guest whose processor features are missing.",
+    ),
+    Rule(
+        id="slow-clock",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_slow_clock,
+        looks_at="The kernel's clock source.",
+        why="Databases and the network stack read the time very often.",
+    ),
+    Rule(
+        id="kernel-differs",
+        severity=NOTE,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_kernel_differs,
+        looks_at="The kernels that the nodes run.",
+        why="KVM of an older kernel may lack a feature that a guest uses.",
+    ),
+)

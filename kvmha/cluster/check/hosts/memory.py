@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.hosts.host_rule import hosts_with
 from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule
 from kvmha.remedy import SHELL, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -15,7 +16,8 @@ if TYPE_CHECKING:
 
 AREA = "memory"
 
-KIB_PER_MIB, KIB_PER_GIB = 1024, 1024 * 1024
+KIB_PER_MIB = 1024
+KIB_PER_GIB = 1024 * 1024
 
 LEAST_SWAPPED_KIB = 16 * KIB_PER_MIB
 """A guest has some pages that nobody ever reads again, and they do no harm in swap."""
@@ -134,16 +136,40 @@ def _check_two_numa_nodes(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="guest-swapped", severity=WARNING, area=AREA, needs=(NODES,), find=_check_guest_swapped,
-         looks_at="How much of each running guest is in swap.",
-         why="Memory in swap is as slow as the host's disk."),
-    Rule(id="huge-pages-unused", severity=WARNING, area=AREA, needs=(NODES,), find=_check_huge_pages_unused,
-         looks_at="Reserved huge pages against the huge pages that all guests use.",
-         why="The kernel cannot use reserved huge pages for anything else."),
-    Rule(id="small-pages", severity=NOTE, area=AREA, needs=(NODES,), find=_check_small_pages,
-         looks_at="The share of each guest's memory in huge pages, from 1 GiB on.",
-         why="With larger pages the processor looks up fewer addresses."),
-    Rule(id="two-numa-nodes", severity=NOTE, area=AREA, needs=(NODES,), find=_check_two_numa_nodes,
-         looks_at="The NUMA nodes that each guest's memory is on.",
-         why="Memory of another processor takes longer to reach."),
-)  # fmt: skip
+    Rule(
+        id="guest-swapped",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_guest_swapped,
+        looks_at="How much of each running guest is in swap.",
+        why="Memory in swap is as slow as the host's disk.",
+    ),
+    Rule(
+        id="huge-pages-unused",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_huge_pages_unused,
+        looks_at="Reserved huge pages against the huge pages that all guests use.",
+        why="The kernel cannot use reserved huge pages for anything else.",
+    ),
+    Rule(
+        id="small-pages",
+        severity=NOTE,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_small_pages,
+        looks_at="The share of each guest's memory in huge pages, from 1 GiB on.",
+        why="With larger pages the processor looks up fewer addresses.",
+    ),
+    Rule(
+        id="two-numa-nodes",
+        severity=NOTE,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_two_numa_nodes,
+        looks_at="The NUMA nodes that each guest's memory is on.",
+        why="Memory of another processor takes longer to reach.",
+    ),
+)

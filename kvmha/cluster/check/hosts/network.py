@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
 from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, Unknown
 from kvmha.remedy import advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -108,16 +109,40 @@ def _check_tcp_buffers(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="path-mtu", severity=ERROR, area=AREA, needs=(NODES,), find=_check_path_mtu,
-         looks_at="That packets of the link's MTU reach every other node.",
-         why="A switch between the nodes may have a smaller MTU than both ends."),
-    Rule(id="bond-leg", severity=WARNING, area=AREA, needs=(NODES,), find=_check_bond_leg,
-         looks_at="The working links of each bond.",
-         why="A bond hides a failed link until the last link fails."),
-    Rule(id="spanning-tree", severity=WARNING, area=AREA, needs=(NODES,), find=_check_spanning_tree,
-         looks_at="Spanning tree on the guests' bridges.",
-         why="It blocks each new port, and NetworkManager turns it on."),
-    Rule(id="tcp-buffers", severity=WARNING, area=AREA, needs=(NODES,), find=_check_tcp_buffers,
-         looks_at="The largest TCP buffers against speed and round-trip time of the path to each node.",
-         why="TCP sends at most one buffer of data per round trip."),
-)  # fmt: skip
+    Rule(
+        id="path-mtu",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_path_mtu,
+        looks_at="That packets of the link's MTU reach every other node.",
+        why="A switch between the nodes may have a smaller MTU than both ends.",
+    ),
+    Rule(
+        id="bond-leg",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_bond_leg,
+        looks_at="The working links of each bond.",
+        why="A bond hides a failed link until the last link fails.",
+    ),
+    Rule(
+        id="spanning-tree",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_spanning_tree,
+        looks_at="Spanning tree on the guests' bridges.",
+        why="It blocks each new port, and NetworkManager turns it on.",
+    ),
+    Rule(
+        id="tcp-buffers",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_tcp_buffers,
+        looks_at="The largest TCP buffers against speed and round-trip time of the path to each node.",
+        why="TCP sends at most one buffer of data per round trip.",
+    ),
+)

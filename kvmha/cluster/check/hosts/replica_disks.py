@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.hosts.host_rule import known_hosts
 from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, Unknown
 from kvmha.policy import thin_layout
 from kvmha.remedy import advise_step
 from kvmha.tools.linux import security_modules
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -63,13 +64,31 @@ def _check_labels(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="selinux-labels", severity=ERROR, area=AREA, needs=(NODES,), find=_check_labels,
-         looks_at="The labels of DRBD's handlers and records, where SELinux is enforcing.",
-         why="After a relabel, DRBD may promote no survivor."),
-    Rule(id="sectors-differ", severity=ERROR, area=AREA, needs=(NODES,), find=_check_sectors,
-         looks_at="The logical sectors of the disks below each DRBD resource, on all nodes.",
-         why="The replicas connect without a warning, and the first write of 512 bytes detaches the one with 4096."),
-    Rule(id="thin-chunks", severity=WARNING, area=AREA, needs=(NODES,), find=_check_chunks,
-         looks_at="The chunks of the thin pools below DRBD.",
-         why="By itself LVM gives a pool of 8 TB chunks of 4 MiB, which each first write has to fill with zeros."),
-)  # fmt: skip
+    Rule(
+        id="selinux-labels",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_labels,
+        looks_at="The labels of DRBD's handlers and records, where SELinux is enforcing.",
+        why="After a relabel, DRBD may promote no survivor.",
+    ),
+    Rule(
+        id="sectors-differ",
+        severity=ERROR,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_sectors,
+        looks_at="The logical sectors of the disks below each DRBD resource, on all nodes.",
+        why="The replicas connect without a warning, and the first write of 512 bytes detaches the one with 4096.",
+    ),
+    Rule(
+        id="thin-chunks",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_chunks,
+        looks_at="The chunks of the thin pools below DRBD.",
+        why="By itself LVM gives a pool of 8 TB chunks of 4 MiB, which each first write has to fill with zeros.",
+    ),
+)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule
 from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS
 from kvmha.remedy import advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -97,16 +98,40 @@ def _check_export_differs(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="disk-differs", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_disk_differs,
-         looks_at="The WWIDs of the disks that a guest's definition names, on all nodes.",
-         why="/dev/sdb and the names of multipath maps may mean another disk on another node."),
-    Rule(id="export-differs", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_export_differs,
-         looks_at="The NFS exports below each guest's disks, on all nodes.",
-         why="The same path may lead to another folder of the server."),
-    Rule(id="one-path", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_one_path,
-         looks_at="The live paths of each multipath map below guests' disks.",
-         why="Multipath hides the failure of a path until the last one fails."),
-    Rule(id="one-card", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_one_card,
-         looks_at="The adapters that the live paths go through.",
-         why="Two paths over one adapter are lost together."),
-)  # fmt: skip
+    Rule(
+        id="disk-differs",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_disk_differs,
+        looks_at="The WWIDs of the disks that a guest's definition names, on all nodes.",
+        why="/dev/sdb and the names of multipath maps may mean another disk on another node.",
+    ),
+    Rule(
+        id="export-differs",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_export_differs,
+        looks_at="The NFS exports below each guest's disks, on all nodes.",
+        why="The same path may lead to another folder of the server.",
+    ),
+    Rule(
+        id="one-path",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_one_path,
+        looks_at="The live paths of each multipath map below guests' disks.",
+        why="Multipath hides the failure of a path until the last one fails.",
+    ),
+    Rule(
+        id="one-card",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_one_card,
+        looks_at="The adapters that the live paths go through.",
+        why="Two paths over one adapter are lost together.",
+    ),
+)

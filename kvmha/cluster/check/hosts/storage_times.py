@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from math import ceil
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.drbd_configuration import fencing_policy
 from kvmha.cluster.check.drbd_resources import HANDLER_S, peer_lost_s
@@ -15,7 +16,6 @@ from kvmha.policy import guest_state, timing
 from kvmha.policy.host_facts import DRBD, FC, ISCSI, MULTIPATH, NFS, NVME, RBD, storage_wait
 from kvmha.remedy import advise, advise_step
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -39,23 +39,26 @@ def _check_storage_wait(facts: Facts) -> Iterator[RuleResult]:
     for node, host, unknown in hosts_with(facts, "disks"):
         if unknown:
             yield unknown
-        for guest, disk in disks_of_guests(facts, host) if host else ():
-            layers = _with_drbd(facts, node, disk)
-            unclear = (layer for layer in layers if layer.wait_s is None and not layer.is_endless)
-            reasons = [f"{layer.name}: time-outs not known: {layer.setting}" for layer in unclear]
-            for reason in (disk.why_unknown, *reasons):
-                if reason:
-                    yield Unknown(subject=guest.id, message=f"{node}: {disk.target}: {reason}")
-            wait, stop_s = _wait_in_kernel(layers), facts.timeout_s(guest.resource, "stop")[0]
-            if host and wait and not wait.is_endless and wait.seconds >= stop_s:
-                yield Problem(
-                    subject=guest.id,
-                    message="if the guest's storage is lost, I/O waits longer than a stop may take: the stop fails, "
-                    f"and {node} is fenced{_guests_there(host, disk)}",
-                    chain=f"{wait.chain} >= stop {stop_s:g} s{_fencing(facts, node)}",
-                    commands=_longer_stop(facts, guest, wait.seconds) if _is_drbd_alone(disk) else (),
-                    by_hand=() if _is_drbd_alone(disk) else _shorter_wait(disk, stop_s, node),
-                )
+        if host:
+            for guest, disk in disks_of_guests(facts, host):
+                layers = _with_drbd(facts, node, disk)
+                unclear = (layer for layer in layers if layer.wait_s is None and not layer.is_endless)
+                reasons = [f"{layer.name}: time-outs not known: {layer.setting}" for layer in unclear]
+                for reason in (disk.why_unknown, *reasons):
+                    if reason:
+                        yield Unknown(subject=guest.id, message=f"{node}: {disk.target}: {reason}")
+                wait = _wait_in_kernel(layers)
+                stop_s = facts.timeout_s(guest.resource, "stop")[0]
+                if host and wait and not wait.is_endless and wait.seconds >= stop_s:
+                    yield Problem(
+                        subject=guest.id,
+                        message="if the guest's storage is lost, I/O waits longer than a stop may take: "
+                        "the stop fails, "
+                        f"and {node} is fenced{_guests_there(host, disk)}",
+                        chain=f"{wait.chain} >= stop {stop_s:g} s{_fencing(facts, node)}",
+                        commands=_longer_stop(facts, guest, wait.seconds) if _is_drbd_alone(disk) else (),
+                        by_hand=() if _is_drbd_alone(disk) else _shorter_wait(disk, stop_s, node),
+                    )
 
 
 def _check_storage_queue(facts: Facts) -> Iterator[RuleResult]:
@@ -118,10 +121,8 @@ def _fencing(facts: Facts, node: str) -> str:
     recovery = predict_recovery(facts, node)
     if recovery is None or recovery.fenced is None:
         return ""
-    least, most = (
-        recovery.fenced.least_s - recovery.lost.least_s,
-        recovery.fenced.most_s - recovery.lost.most_s,
-    )
+    least = recovery.fenced.least_s - recovery.lost.least_s
+    most = recovery.fenced.most_s - recovery.lost.most_s
     return f", then fencing {least:.1f} to {most:.1f} s"
 
 
@@ -226,20 +227,50 @@ def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="storage-wait", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_storage_wait,
-         looks_at="How long multipath, iSCSI, Fibre Channel, NVMe over fabrics, rbd and DRBD keep the I/O of lost "
-                  "storage, against the stop of each guest.",
-         why="QEMU cannot end before its I/O does, and a stop that takes too long fences the node."),
-    Rule(id="nfs-soft", severity=ERROR, area=AREA, needs=(CIB, NODES), find=_check_nfs_soft,
-         looks_at="The mount options of NFS below guests' disks.",
-         why="nfs(5): a soft mount can corrupt data silently."),
-    Rule(id="storage-queue", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_storage_queue,
-         looks_at="Multipath, iSCSI, NVMe over fabrics and rbd that keep I/O until the storage is back.",
-         why="After the loss of all paths each stop ends in fencing."),
-    Rule(id="disk-error-policy", severity=WARNING, area=AREA, needs=(CIB, NODES), find=_check_disk_error_policy,
-         looks_at="error_policy of disks on storage that can be lost, and whether the agent resumes a paused guest.",
-         why="A guest that QEMU pauses loses nothing, and goes on when the storage is back."),
-    Rule(id="nfs-untried", severity=NOTE, area=AREA, needs=(CIB, NODES), find=_check_nfs_untried,
-         looks_at="That a drill nfs-lost has passed, where guests' disks are on a hard mount.",
-         why="A hard mount is right, but only a drill shows whether the guests survive the pause."),
-)  # fmt: skip
+    Rule(
+        id="storage-wait",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_storage_wait,
+        looks_at="How long multipath, iSCSI, Fibre Channel, NVMe over fabrics, rbd and DRBD keep the I/O of lost "
+        "storage, against the stop of each guest.",
+        why="QEMU cannot end before its I/O does, and a stop that takes too long fences the node.",
+    ),
+    Rule(
+        id="nfs-soft",
+        severity=ERROR,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_nfs_soft,
+        looks_at="The mount options of NFS below guests' disks.",
+        why="nfs(5): a soft mount can corrupt data silently.",
+    ),
+    Rule(
+        id="storage-queue",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_storage_queue,
+        looks_at="Multipath, iSCSI, NVMe over fabrics and rbd that keep I/O until the storage is back.",
+        why="After the loss of all paths each stop ends in fencing.",
+    ),
+    Rule(
+        id="disk-error-policy",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_disk_error_policy,
+        looks_at="error_policy of disks on storage that can be lost, and whether the agent resumes a paused guest.",
+        why="A guest that QEMU pauses loses nothing, and goes on when the storage is back.",
+    ),
+    Rule(
+        id="nfs-untried",
+        severity=NOTE,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_nfs_untried,
+        looks_at="That a drill nfs-lost has passed, where guests' disks are on a hard mount.",
+        why="A hard mount is right, but only a drill shows whether the guests survive the pause.",
+    ),
+)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
 from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -52,10 +53,22 @@ def _show_write_latency(facts: Facts) -> Iterator[RuleResult]:
 
 
 RULES = (
-    Rule(id="slow-twin", severity=WARNING, area=AREA, needs=(NODES,), find=_check_slow_twin,
-         looks_at="The write latency of the guests' file systems against that on the other nodes, with --measure.",
-         why="A disk that fails slowly, or a controller without its battery, shows only under load."),
-    Rule(id="write-latency", severity=NOTE, area=AREA, needs=(NODES,), find=_show_write_latency,
-         looks_at="The write latency itself, with --measure.",
-         why="Databases in guests wait that long for each transaction."),
-)  # fmt: skip
+    Rule(
+        id="slow-twin",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_slow_twin,
+        looks_at="The write latency of the guests' file systems against that on the other nodes, with --measure.",
+        why="A disk that fails slowly, or a controller without its battery, shows only under load.",
+    ),
+    Rule(
+        id="write-latency",
+        severity=NOTE,
+        area=AREA,
+        needs=(NODES,),
+        find=_show_write_latency,
+        looks_at="The write latency itself, with --measure.",
+        why="Databases in guests wait that long for each transaction.",
+    ),
+)

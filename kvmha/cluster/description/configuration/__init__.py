@@ -6,13 +6,14 @@ to parts before it.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description.configuration import fence_devices, resources, settings
 from kvmha.cluster.description.configuration.parts import Configuration, Part
 from kvmha.cluster.description.node_offers import node_attributes
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.tools.pacemaker.cib import Alert, Node, Order, Recipient, ResourceSet
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -83,8 +84,10 @@ def _guests_before_devices(description: ClusterDescription) -> Order | None:
         return None
     guests = tuple(guest.name for guest in description.guests)
     name = GUESTS_BEFORE_DEVICES
-    sets = (ResourceSet(id=f"{name}-{number}", resources=resources, action="start", sequential="false")
-            for number, resources in enumerate((guests, devices), 1))  # fmt: skip
+    sets = (
+        ResourceSet(id=f"{name}-{number}", resources=resources, action="start", sequential="false")
+        for number, resources in enumerate((guests, devices), 1)
+    )
     return Order(id=name, kind="Optional", symmetrical="false", sets=tuple(sets))
 
 
@@ -100,7 +103,10 @@ def _with_longer_timeouts(part: Part, times: int) -> Part:
 def _alert_parts(description: ClusterDescription) -> tuple[Alert, ...]:
     return tuple(
         Alert(
-            id=alert.name, path=alert.path, params=alert.options, meta={"timeout": f"{alert.timeout}s"},
+            id=alert.name,
+            path=alert.path,
+            params=alert.options,
+            meta={"timeout": f"{alert.timeout}s"},
             # crmsh accepts no ids for recipients, and makes these.
             recipients=tuple(
                 Recipient(id=f"{alert.name}-recipient-{number}", value=value)
@@ -108,4 +114,4 @@ def _alert_parts(description: ClusterDescription) -> tuple[Alert, ...]:
             ),
         )
         for alert in description.alerts
-    )  # fmt: skip
+    )

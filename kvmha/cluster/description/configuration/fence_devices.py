@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.description.cluster_yaml import fence_devices, is_pair
 from kvmha.cluster.description.configuration.parts import Part
 from kvmha.cluster.description.configuration.settings import (
@@ -15,7 +17,6 @@ from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.tools.fencing.fence_agent import PLUG_OPTIONS
 from kvmha.tools.pacemaker.cib import Alert, FencingLevel, Location, Operation, Resource
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.cluster.description.cluster_yaml import PlacedDevice
     from kvmha.cluster.description.fields import ClusterDescription, Sbd
@@ -54,8 +55,9 @@ def fencing_levels(description: ClusterDescription) -> tuple[FencingLevel, ...]:
         return ()
     return tuple(
         FencingLevel(id=f"fl-{node}-{index}", target=node, index=str(index), devices=tuple(levels[index]))
-        for node, levels in by_node.items() for index in sorted(levels)
-    )  # fmt: skip
+        for node, levels in by_node.items()
+        for index in sorted(levels)
+    )
 
 
 def _arrange_levels(description: ClusterDescription) -> dict[str, dict[int, list[str]]]:
@@ -104,9 +106,11 @@ def power_on_alerts(description: ClusterDescription) -> tuple[Alert, ...]:
     """Return the alert that switches these nodes on, if there are any."""
     names = " ".join(nodes_powered_on_later(description))
     alert = Alert(
-        id="kvmha-power-on", path=power_agents.POWER_ON_ALERT, params={power_agents.POWER_ON_NODES: names},
+        id="kvmha-power-on",
+        path=power_agents.POWER_ON_ALERT,
+        params={power_agents.POWER_ON_NODES: names},
         meta={"timeout": POWER_ON_TIMEOUT},
-    )  # fmt: skip
+    )
     return (alert,) if names else ()
 
 
@@ -114,7 +118,8 @@ def _fence_device_part(device: PlacedDevice, description: ClusterDescription) ->
     params = {"pcmk_host_list": device.node, **device.options}
     if device.id == _find_delayed(description) and "pcmk_delay_base" not in device.options:
         params["pcmk_delay_base"] = _format_delays({device.node: description.timing.fencing_delay})
-    sbd, devices_time_s = description.sbd, time_before_watchdog_s(description)
+    sbd = description.sbd
+    devices_time_s = time_before_watchdog_s(description)
     if sbd and devices_time_s > timing.STONITH_TIMEOUT_S and "pcmk_reboot_timeout" not in device.options:
         # Without this, each device could use up stonith-timeout, which is the sum for all of them.
         timeout = f"{device_timeout_s(sbd)}s"
@@ -133,8 +138,12 @@ def _fence_device_part(device: PlacedDevice, description: ClusterDescription) ->
 def _sbd_part(sbd: Sbd, description: ClusterDescription) -> Part:
     timeout = f"{sbd_fencing_time_s(sbd)}s"
     nodes = [node.name for node in description.nodes]
-    params = {"pcmk_host_list": " ".join(nodes), "devices": ",".join(sbd.devices),
-              "pcmk_reboot_timeout": timeout, "pcmk_off_timeout": timeout}  # fmt: skip
+    params = {
+        "pcmk_host_list": " ".join(nodes),
+        "devices": ",".join(sbd.devices),
+        "pcmk_reboot_timeout": timeout,
+        "pcmk_off_timeout": timeout,
+    }
     if _find_delayed(description) == SBD_DEVICE:
         params["pcmk_delay_base"] = _format_delays({nodes[0]: description.timing.fencing_delay, nodes[1]: 0})
     primitive = Resource(id=SBD_DEVICE, agent="stonith:fence_sbd", params=params, operations=OPERATIONS)

@@ -5,9 +5,10 @@ Every id is set here, so that all three write the same configuration, and a late
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Union
 

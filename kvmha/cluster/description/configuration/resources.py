@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.description.configuration.parts import Part
@@ -35,7 +36,6 @@ from kvmha.tools.pacemaker.cib import (
 )
 from kvmha.tools.pacemaker.cib.guest_order import order_id
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -74,15 +74,22 @@ def guests_hold_disks(description: ClusterDescription) -> bool:
 
 
 def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Part:
-    device, clone = drbd_device_id(disk.name), drbd_clone_id(disk.name)
+    device = drbd_device_id(disk.name)
+    clone = drbd_clone_id(disk.name)
     node_names = [node.name for node in description.nodes]
     places = [*(disk.nodes or node_names), *disk.diskless]
     times = _drbd_timeouts(description)
     primitive = Resource(
-        id=device, agent="ocf:kvmha:DRBD", params={"drbd_resource": disk.name, **disk.options},
-        operations=(operation("start", times.start), operation("stop", times.stop),
-                    operation("notify", times.notify), operation("monitor", times.monitor, MONITOR_INTERVAL)),
-    )  # fmt: skip
+        id=device,
+        agent="ocf:kvmha:DRBD",
+        params={"drbd_resource": disk.name, **disk.options},
+        operations=(
+            operation("start", times.start),
+            operation("stop", times.stop),
+            operation("notify", times.notify),
+            operation("monitor", times.monitor, MONITOR_INTERVAL),
+        ),
+    )
     meta = {"interleave": "true", "notify": "true", "clone-max": str(len(places))}
     copies = Resource(id=clone, kind="clone", meta=meta)
     bans = _node_bans(clone, [node for node in node_names if node not in places])
@@ -90,20 +97,28 @@ def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Pa
 
 
 def _drbd_primary_part(disk: DrbdResource, ticket: str | None, description: ClusterDescription) -> Part:
-    primary, device, clone = drbd_primary_id(disk.name), drbd_device_id(disk.name), drbd_clone_id(disk.name)
+    primary = drbd_primary_id(disk.name)
+    device = drbd_device_id(disk.name)
+    clone = drbd_clone_id(disk.name)
     times = _drbd_timeouts(description)
     primitive = Resource(
-        id=primary, agent="ocf:kvmha:DRBDPrimary", params={"drbd_resource": disk.name},
-        operations=(operation("start", times.promote), operation("stop", times.demote),
-                    operation("migrate_to", times.promote), operation("migrate_from", times.promote),
-                    operation("monitor", times.monitor, MONITOR_INTERVAL)),
+        id=primary,
+        agent="ocf:kvmha:DRBDPrimary",
+        params={"drbd_resource": disk.name},
+        operations=(
+            operation("start", times.promote),
+            operation("stop", times.demote),
+            operation("migrate_to", times.promote),
+            operation("migrate_from", times.promote),
+            operation("monitor", times.monitor, MONITOR_INTERVAL),
+        ),
         meta={"allow-migrate": "true"},
-    )  # fmt: skip
+    )
     constraints: list[Constraint] = [
         Colocation(id=f"{primary}-with-drbd", resource=primary, with_resource=clone, score="INFINITY"),
         _start_order(f"{device}-then-primary", first=clone, then=primary),
         *_replica_rules(primary, primary, disk.name),
-    ]  # fmt: skip
+    ]
     constraints += _ticket_constraints(primary, ticket, description)
     return Part(title=f"Primary role of {disk.name}", primitive=primitive, constraints=tuple(constraints))
 
@@ -118,8 +133,13 @@ def _replica_rules(prefix: str, resource: str, disk: str) -> Iterator[Location]:
 def _attribute_rule(name: str, resource: str, operation: str, attribute: str, score: str = "") -> Location:
     """Return a score, by default the value of the attribute, for nodes whose attribute is defined or not defined."""
     expression = Expression(kind="expression", attributes={"operation": operation, "attribute": attribute})
-    rule = Rule(id=f"{name}-rule", join="and", score=score, score_attribute="" if score else attribute,
-                expressions=(expression,))  # fmt: skip
+    rule = Rule(
+        id=f"{name}-rule",
+        join="and",
+        score=score,
+        score_attribute="" if score else attribute,
+        expressions=(expression,),
+    )
     return Location(id=name, resource=resource, rules=(rule,))
 
 
@@ -152,10 +172,14 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
         waiting += [(other, order) for other in guest.after for order in _after_constraints(guest.name, other)]
         ready = [constraint for other, constraint in waiting if other in declared]
         waiting = [(other, constraint) for other, constraint in waiting if other not in declared]
-        constraints = (*_node_constraints(guest, description), *_base_score(guest, avoided),
-                       *disk_constraints(guest, description),
-                       *_ticket_constraints(guest.name, guest.ticket, description), *ready,
-                       *(_unlocked_guests_first(description) if guest is description.guests[-1] else ()))  # fmt: skip
+        constraints = (
+            *_node_constraints(guest, description),
+            *_base_score(guest, avoided),
+            *disk_constraints(guest, description),
+            *_ticket_constraints(guest.name, guest.ticket, description),
+            *ready,
+            *(_unlocked_guests_first(description) if guest is description.guests[-1] else ()),
+        )
         yield Part(title=f"guest {guest.name}", primitive=_guest_primitive(guest, description), constraints=constraints)
 
 
@@ -173,8 +197,10 @@ def _unlocked_guests_first(description: ClusterDescription) -> Iterator[Order]:
     waiting = tuple(guest.name for guest in description.guests if guest.name in late)
     others = tuple(guest.name for guest in description.guests if guest.name not in waiting)
     if waiting and others:
-        sets = (ResourceSet(id=f"{UNLOCKED_FIRST}-{number}", resources=guests, action="start", sequential="false")
-                for number, guests in enumerate((others, waiting), 1))  # fmt: skip
+        sets = (
+            ResourceSet(id=f"{UNLOCKED_FIRST}-{number}", resources=guests, action="start", sequential="false")
+            for number, guests in enumerate((others, waiting), 1)
+        )
         yield Order(id=UNLOCKED_FIRST, kind="Optional", symmetrical="false", sets=tuple(sets))
 
 
@@ -190,10 +216,13 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
     )
     waits = {"description": WAIT_META} if guest.after else {}
     promotion_s = promotion_time_s(description) if guest.disks and guests_hold_disks(description) else 0
-    operations = [operation("start", times.start + promotion_s, **waits), operation("stop", times.stop),
-                  operation("migrate_to", times.migrate_to).replace(on_fail=_migrate_to_on_fail(guest, description)),
-                  operation("migrate_from", times.migrate_from),
-                  operation("monitor", times.monitor, MONITOR_INTERVAL)]  # fmt: skip
+    operations = [
+        operation("start", times.start + promotion_s, **waits),
+        operation("stop", times.stop),
+        operation("migrate_to", times.migrate_to).replace(on_fail=_migrate_to_on_fail(guest, description)),
+        operation("migrate_from", times.migrate_from),
+        operation("monitor", times.monitor, MONITOR_INTERVAL),
+    ]
     if guest.service:
         # Pacemaker tells the monitors of a resource apart by their intervals.
         is_taken = f"{guest.service.interval}s" == MONITOR_INTERVAL
@@ -203,12 +232,17 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
     # Fence devices have the priority 0: where things queue up, the guests of a lost node come before them.
     priority = PRIORITY if guest.priority is None else guest.priority
     return Resource(
-        id=guest.name, agent="ocf:kvmha:VirtualDomain", params=guest_params(guest, description),
+        id=guest.name,
+        agent="ocf:kvmha:VirtualDomain",
+        params=guest_params(guest, description),
         operations=tuple(operations),
-        meta={"allow-migrate": "true" if guest.migrate else "false", "priority": str(priority),
-              **_stickiness(guest, description)},
+        meta={
+            "allow-migrate": "true" if guest.migrate else "false",
+            "priority": str(priority),
+            **_stickiness(guest, description),
+        },
         utilization=utilization(guest.memory, guest.vcpu),
-    )  # fmt: skip
+    )
 
 
 def allowed_lock_s(guest: Guest) -> int:
@@ -305,8 +339,14 @@ def _held_disk_constraints(guest: str, disk: str) -> Iterator[Constraint]:
     """
     clone = drbd_clone_id(disk)
     yield Colocation(id=f"{guest}-with-{clone}", resource=guest, with_resource=clone, score="INFINITY")
-    yield Order(id=f"{clone}-stops-after-{guest}", first=guest, first_action="stop", then=clone, then_action="stop",
-                symmetrical="false")  # fmt: skip
+    yield Order(
+        id=f"{clone}-stops-after-{guest}",
+        first=guest,
+        first_action="stop",
+        then=clone,
+        then_action="stop",
+        symmetrical="false",
+    )
     yield _start_order(f"{clone}-then-{guest}", first=clone, then=guest)
     yield from _replica_rules(f"{guest}-on-{disk}", guest, disk)
 
@@ -376,9 +416,12 @@ def floating_ip_parts(description: ClusterDescription) -> Iterator[Part]:
         }
         follows: tuple[Constraint, ...] = ()
         if floating.follows is not None:
-            name, guest = floating.name, floating.follows
-            follows = (Colocation(id=f"{name}-with-{guest}", resource=name, with_resource=guest, score="INFINITY"),
-                       _start_order(f"{guest}-then-{name}", first=guest, then=name))  # fmt: skip
+            name = floating.name
+            guest = floating.follows
+            follows = (
+                Colocation(id=f"{name}-with-{guest}", resource=name, with_resource=guest, score="INFINITY"),
+                _start_order(f"{guest}-then-{name}", first=guest, then=name),
+            )
         constraints = (
             *_node_constraints(floating, description),
             *follows,
@@ -398,10 +441,13 @@ def booth_parts(booth: Booth) -> tuple[Part, ...]:
     own_site = next(site for site in booth.sites if site.name == booth.here)
     params = {"ip": own_site.address, "cidr_netmask": str(booth.cidr_netmask), "nic": booth.nic}
     operations = (operation("start", 20), operation("stop", 100), operation("monitor", 20, MONITOR_INTERVAL))
-    daemon = Resource(id="booth", agent="ocf:pacemaker:booth-site", params={"config": "/etc/booth/booth.conf"},
-                      operations=operations)  # fmt: skip
-    constraints = (Colocation(id="booth-with-booth-ip", resource="booth", with_resource="booth-ip", score="INFINITY"),
-                _start_order("booth-ip-then-booth", first="booth-ip", then="booth"))  # fmt: skip
+    daemon = Resource(
+        id="booth", agent="ocf:pacemaker:booth-site", params={"config": "/etc/booth/booth.conf"}, operations=operations
+    )
+    constraints = (
+        Colocation(id="booth-with-booth-ip", resource="booth", with_resource="booth-ip", score="INFINITY"),
+        _start_order("booth-ip-then-booth", first="booth-ip", then="booth"),
+    )
     return (
         Part(title="address of booth", primitive=_floating_ip_primitive("booth-ip", params)),
         Part(title="booth", primitive=daemon, constraints=constraints),
@@ -419,8 +465,9 @@ def _node_constraints(item: Guest | FloatingIP, description: ClusterDescription)
 
 
 def _node_bans(resource: str, nodes: Iterable[str]) -> tuple[Location, ...]:
-    return tuple(Location(id=f"{resource}-not-on-{node}", resource=resource, node=node, score="-INFINITY")
-                 for node in nodes)  # fmt: skip
+    return tuple(
+        Location(id=f"{resource}-not-on-{node}", resource=resource, node=node, score="-INFINITY") for node in nodes
+    )
 
 
 def _ticket_constraints(resource: str, name: str | None, description: ClusterDescription) -> Iterator[Constraint]:
@@ -429,10 +476,18 @@ def _ticket_constraints(resource: str, name: str | None, description: ClusterDes
     Only booth takes an expired ticket out of the CIB, and does so at its start. A mandatory order would restart the
     resource whenever booth moves.
     """
-    for ticket in description.booth.tickets if description.booth else ():
-        if ticket.name == name:
-            yield Ticket(id=f"{resource}-with-{name}", resource=resource, ticket=name, loss_policy=ticket.loss_policy)
-            yield Colocation(id=f"{resource}-needs-booth", resource=resource, with_resource="booth", score="INFINITY",
-                             node_attribute="#kind")  # fmt: skip
-            order = _start_order(f"booth-then-{resource}", first="booth", then=resource)
-            yield order.replace(kind="Optional", symmetrical="false")
+    if description.booth:
+        for ticket in description.booth.tickets:
+            if ticket.name == name:
+                yield Ticket(
+                    id=f"{resource}-with-{name}", resource=resource, ticket=name, loss_policy=ticket.loss_policy
+                )
+                yield Colocation(
+                    id=f"{resource}-needs-booth",
+                    resource=resource,
+                    with_resource="booth",
+                    score="INFINITY",
+                    node_attribute="#kind",
+                )
+                order = _start_order(f"booth-then-{resource}", first="booth", then=resource)
+                yield order.replace(kind="Optional", symmetrical="false")

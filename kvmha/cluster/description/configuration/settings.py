@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description.cluster_yaml import fence_devices, is_pair
 from kvmha.cluster.description.configuration.parts import Setting
@@ -10,7 +11,6 @@ from kvmha.policy import timing
 from kvmha.tools.pacemaker.cib import parse_timeout_ms
 from kvmha.tools.pacemaker.cib.properties import with_older_names
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
@@ -37,60 +37,91 @@ CHOSEN_BY_USER = "chosen in cluster.yaml"
 def properties(description: ClusterDescription) -> tuple[Setting, ...]:
     """Return the properties of the cluster."""
     settings = [
-        Setting(name="stonith-enabled", value="true",
-                why="a guest of a lost node starts elsewhere only after that node was powered off"),
-        Setting(name="no-quorum-policy", value="freeze",
-                why="a part without quorum starts nothing, and keeps its guests running until the others fence it; "
-                '"stop" would shut down every guest for nothing where a broken switch separates all nodes, and no '
-                "second copy can start meanwhile, because that takes quorum and fencing"),
-        Setting(name="start-failure-is-fatal", value="false",
-                why="a passing failure to start (libvirtd restarting, a route not there yet) is tried again on the "
-                "same node; migration-threshold says how often"),
-        Setting(name="load-threshold", value="1000%",
-                why="by default Pacemaker does one thing at a time on nodes with a load above 1.6 per processor, and "
-                "the guests of a lost node then wait for each other just when the survivors are busy"),
-        Setting(name="transition-delay", value=f"{timing.TRANSITION_DELAY_MS}ms",
-                why="when a node is lost, Pacemaker mostly wants to decide while that is being written down, and then "
-                "sleeps for a second: this moment's wait spares it"),
-        Setting(name="migration-limit", value=str(description.migration.limit),
-                why="one guest's memory rarely fills a link alone, and many that share it converge late or not at all"),
-        Setting(name="pe-error-series-max", value="1000",
-                why="by default Pacemaker keeps the input of each decision with an error for ever, which fills /var"),
-    ]  # fmt: skip
+        Setting(
+            name="stonith-enabled",
+            value="true",
+            why="a guest of a lost node starts elsewhere only after that node was powered off",
+        ),
+        Setting(
+            name="no-quorum-policy",
+            value="freeze",
+            why="a part without quorum starts nothing, and keeps its guests running until the others fence it; "
+            '"stop" would shut down every guest for nothing where a broken switch separates all nodes, and no '
+            "second copy can start meanwhile, because that takes quorum and fencing",
+        ),
+        Setting(
+            name="start-failure-is-fatal",
+            value="false",
+            why="a passing failure to start (libvirtd restarting, a route not there yet) is tried again on the "
+            "same node; migration-threshold says how often",
+        ),
+        Setting(
+            name="load-threshold",
+            value="1000%",
+            why="by default Pacemaker does one thing at a time on nodes with a load above 1.6 per processor, and "
+            "the guests of a lost node then wait for each other just when the survivors are busy",
+        ),
+        Setting(
+            name="transition-delay",
+            value=f"{timing.TRANSITION_DELAY_MS}ms",
+            why="when a node is lost, Pacemaker mostly wants to decide while that is being written down, and then "
+            "sleeps for a second: this moment's wait spares it",
+        ),
+        Setting(
+            name="migration-limit",
+            value=str(description.migration.limit),
+            why="one guest's memory rarely fills a link alone, and many that share it converge late or not at all",
+        ),
+        Setting(
+            name="pe-error-series-max",
+            value="1000",
+            why="by default Pacemaker keeps the input of each decision with an error for ever, which fills /var",
+        ),
+    ]
     if len(description.nodes) > 2:
         settings.append(
-            Setting(name="concurrent-fencing", value="true",
-                    why="of two nodes that fail together the second is fenced at once, and not after the first, which "
-                    "may take long or fail; Pacemaker 2 has it off by default in Debian")
-        )  # fmt: skip
+            Setting(
+                name="concurrent-fencing",
+                value="true",
+                why="of two nodes that fail together the second is fenced at once, and not after the first, which "
+                "may take long or fail; Pacemaker 2 has it off by default in Debian",
+            )
+        )
     if is_pair(description) and description.timing.fencing_delay:
         delay = 2 * description.timing.fencing_delay
         settings.append(
-            Setting(name="priority-fencing-delay", value=f"{delay}s",
-                    why="in a split both halves of a pair are quorate and fence each other; the side with the higher "
-                    "total priority of guests fires first. Pacemaker asks for at least twice a device's static delay")
-        )  # fmt: skip
+            Setting(
+                name="priority-fencing-delay",
+                value=f"{delay}s",
+                why="in a split both halves of a pair are quorate and fence each other; the side with the higher "
+                "total priority of guests fires first. Pacemaker asks for at least twice a device's static delay",
+            )
+        )
     if description.sbd:
         settings += _sbd_properties(description, description.sbd)
     if any(node.memory is not None or node.vcpu is not None for node in description.nodes):
         settings.append(
-            Setting(name="placement-strategy", value="balanced",
-                    why="guests start only where their memory and processors fit, and spread over the nodes")
-        )  # fmt: skip
+            Setting(
+                name="placement-strategy",
+                value="balanced",
+                why="guests start only where their memory and processors fit, and spread over the nodes",
+            )
+        )
     return _with_user_settings(settings, with_older_names(description.properties))
 
 
 def resource_defaults(description: ClusterDescription) -> tuple[Setting, ...]:
     """Return the meta attributes that all resources have."""
     settings = [
-        Setting(name=STICKINESS_NAME, value=str(STICKINESS),
-                why=f"against {PREFERENCE} for the preferred node: a guest starts where it prefers to be, and does not "
-                "move back there by itself after a failover; each move is a risk, and an administrator chooses when"),
-        Setting(name="migration-threshold", value="3",
-                why="after three failures a resource goes to another node"),
-        Setting(name="failure-timeout", value="600s",
-                why="failures that are ten minutes old count no longer"),
-    ]  # fmt: skip
+        Setting(
+            name=STICKINESS_NAME,
+            value=str(STICKINESS),
+            why=f"against {PREFERENCE} for the preferred node: a guest starts where it prefers to be, and does not "
+            "move back there by itself after a failover; each move is a risk, and an administrator chooses when",
+        ),
+        Setting(name="migration-threshold", value="3", why="after three failures a resource goes to another node"),
+        Setting(name="failure-timeout", value="600s", why="failures that are ten minutes old count no longer"),
+    ]
     return _with_user_settings(settings, description.resource_defaults)
 
 
@@ -146,18 +177,27 @@ def time_before_watchdog_s(description: ClusterDescription) -> int:
 
 def _sbd_properties(description: ClusterDescription, sbd: Sbd) -> Iterator[Setting]:
     if sbd.devices:
-        yield Setting(name="stonith-timeout", value=f"{max(60, sbd_fencing_time_s(sbd))}s",
-                      why=f"a poison pill counts as taken after msgwait ({msgwait_s(sbd)} s), and the fencing must not "
-                      "be given up before that")  # fmt: skip
+        yield Setting(
+            name="stonith-timeout",
+            value=f"{max(60, sbd_fencing_time_s(sbd))}s",
+            why=f"a poison pill counts as taken after msgwait ({msgwait_s(sbd)} s), and the fencing must not "
+            "be given up before that",
+        )
         return
-    yield Setting(name="stonith-watchdog-timeout", value=f"{watchdog_wait_s(sbd)}s",
-                  why=f"a node that is lost counts as fenced after this time; its watchdog resets it after "
-                  f"{sbd.watchdog_timeout} s")  # fmt: skip
+    yield Setting(
+        name="stonith-watchdog-timeout",
+        value=f"{watchdog_wait_s(sbd)}s",
+        why=f"a node that is lost counts as fenced after this time; its watchdog resets it after "
+        f"{sbd.watchdog_timeout} s",
+    )
     turn = time_before_watchdog_s(description)
     if turn > timing.STONITH_TIMEOUT_S:
-        yield Setting(name="stonith-timeout", value=f"{turn}s",
-                      why="the fence devices before the watchdog may take so long to fail, and Pacemaker relies on the "
-                      "watchdog only if it comes to that in time")  # fmt: skip
+        yield Setting(
+            name="stonith-timeout",
+            value=f"{turn}s",
+            why="the fence devices before the watchdog may take so long to fail, and Pacemaker relies on the "
+            "watchdog only if it comes to that in time",
+        )
 
 
 def _with_user_settings(settings: Iterable[Setting], chosen: Mapping[str, str]) -> tuple[Setting, ...]:

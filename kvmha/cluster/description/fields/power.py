@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.keys import NODE_NAME
 from kvmha.cluster.description.yaml_reader import Field, number_field
 from kvmha.policy.shutdown import split_ups
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
@@ -23,20 +23,37 @@ def _parse_ups(text: str) -> str:
 
 
 POWER = (
-    Field(name="ups", parse=_parse_ups,
-          help="The UPS of all nodes, as NUT calls it. A node that is its host is upsmon's primary.",
-          expects=EXPECTED_UPS),
-    Field(name="nodes", shape="options", key=NODE_NAME, default={},
-          help="By node, the UPS of a node that has another one.",
-          expects="nodes with their UPS, such as {n1: ups@n1, n2: ups@n2}"),
-    Field(name="login", shape="options", default={},
-          help="The user and password in the servers' upsd.users. Without them upsmon only reads the UPS, and its "
-          "server does not know of the nodes.",
-          expects="user and password"),
-    number_field("warning_time", "seconds", 1, 86_400,
-          help="How long the battery lasts after its warning, for a UPS that does not report it, and for a check "
-          "without the cluster."),
-)  # fmt: skip
+    Field(
+        name="ups",
+        parse=_parse_ups,
+        help="The UPS of all nodes, as NUT calls it. A node that is its host is upsmon's primary.",
+        expects=EXPECTED_UPS,
+    ),
+    Field(
+        name="nodes",
+        shape="options",
+        key=NODE_NAME,
+        default={},
+        help="By node, the UPS of a node that has another one.",
+        expects="nodes with their UPS, such as {n1: ups@n1, n2: ups@n2}",
+    ),
+    Field(
+        name="login",
+        shape="options",
+        default={},
+        help="The user and password in the servers' upsd.users. Without them upsmon only reads the UPS, and its "
+        "server does not know of the nodes.",
+        expects="user and password",
+    ),
+    number_field(
+        "warning_time",
+        "seconds",
+        1,
+        86_400,
+        help="How long the battery lasts after its warning, for a UPS that does not report it, and for a check "
+        "without the cluster.",
+    ),
+)
 
 
 def find_errors(values: dict[str, Any]) -> Iterator[tuple[str, str]]:

@@ -11,49 +11,95 @@ from kvmha.policy.backup_plan import PASSWORD_FILE
 CLUSTER_NAME = "at most 32 letters, digits, _ and -"
 
 SITE = (
-    Field(name="of", parse=parsers.cluster_name,
-          help="At the standby site: the name of the home site's cluster.",
-          expects=CLUSTER_NAME),
-    Field(name="standby", parse=parsers.cluster_name,
-          help="At the home site, instead of `of`: the name of the standby site.",
-          expects=CLUSTER_NAME),
-    Field(name="hosts", shape="values", parse=parsers.host, default=(),
-          help="The other site's hosts, as root's ssh reaches them from here. Default with `of`: the names of its "
-          "nodes.",
-          expects="a list of host names or addresses"),
-    Field(name="repository", parse=parsers.repository,
-          help="The other site's `backup.repository`, by a login that can only read. The home site needs it only "
-          "for the way back.",
-          expects=REPOSITORY),
-    Field(name="password_file", parse=parsers.absolute_path, default=PASSWORD_FILE,
-          help="The file with the password of that repository.",
-          expects="an absolute path"),
-    Field(name="environment_file", parse=parsers.absolute_path,
-          help="A file with the variables that restic needs for that repository.",
-          expects="an absolute path"),
-    Field(name="guests", shape="values", parse=parsers.xml_id, default=(),
-          help="The guests that get a site replica. Default: all that are backed up.",
-          expects="a list of guests"),
-    Field(name="pool", parse=parsers.xml_id,
-          help="The pool of the site replicas' disks. Default: the first.",
-          expects="the name of a pool"),
-    Field(name="folder", parse=parsers.absolute_path,
-          help="On a single machine, instead of `pool`: the folder of the site replicas' disks.",
-          expects="an absolute path"),
-    Field(name="networks", shape="options", key=NETWORK_NAME, default={},
-          help="For each bridge or network of the other site, the bridge that its guests get here. Others keep "
-          "their names.",
-          expects="pairs of names, such as {br0: br20}"),
-    Field(name="services", shape="options", key=GUEST_NAME, default={},
-          help="For each guest, how its service is asked after a switch, if it has another address here. Default: "
-          "its `service.probe` at home.",
-          expects="guests with probes, such as {web1: 'tcp://192.0.2.7:443'}"),
-    flag_field("unencrypted", default=False,
-          help="Guests whose disks libvirt encrypts at the home site get site replicas too, which are unencrypted."),
-    Field(name="hook", parse=parsers.absolute_path,
-          help="A program that is called when a guest has been started at this site by a switch, as to change its "
-          "address in DNS.",
-          expects="an absolute path"),
-    duration_field("rehearse", "1d", "366d", default="90d",
-          help="The age at which a rehearsal is overdue."),
-)  # fmt: skip
+    Field(
+        name="of",
+        parse=parsers.cluster_name,
+        help="At the standby site: the name of the home site's cluster.",
+        expects=CLUSTER_NAME,
+    ),
+    Field(
+        name="standby",
+        parse=parsers.cluster_name,
+        help="At the home site, instead of `of`: the name of the standby site.",
+        expects=CLUSTER_NAME,
+    ),
+    Field(
+        name="hosts",
+        shape="values",
+        parse=parsers.host,
+        default=(),
+        help="The other site's hosts, as root's ssh reaches them from here. Default with `of`: the names of its nodes.",
+        expects="a list of host names or addresses",
+    ),
+    Field(
+        name="repository",
+        parse=parsers.repository,
+        help="The other site's `backup.repository`, by a login that can only read. The home site needs it only "
+        "for the way back.",
+        expects=REPOSITORY,
+    ),
+    Field(
+        name="password_file",
+        parse=parsers.absolute_path,
+        default=PASSWORD_FILE,
+        help="The file with the password of that repository.",
+        expects="an absolute path",
+    ),
+    Field(
+        name="environment_file",
+        parse=parsers.absolute_path,
+        help="A file with the variables that restic needs for that repository.",
+        expects="an absolute path",
+    ),
+    Field(
+        name="guests",
+        shape="values",
+        parse=parsers.xml_id,
+        default=(),
+        help="The guests that get a site replica. Default: all that are backed up.",
+        expects="a list of guests",
+    ),
+    Field(
+        name="pool",
+        parse=parsers.xml_id,
+        help="The pool of the site replicas' disks. Default: the first.",
+        expects="the name of a pool",
+    ),
+    Field(
+        name="folder",
+        parse=parsers.absolute_path,
+        help="On a single machine, instead of `pool`: the folder of the site replicas' disks.",
+        expects="an absolute path",
+    ),
+    Field(
+        name="networks",
+        shape="options",
+        key=NETWORK_NAME,
+        default={},
+        help="For each bridge or network of the other site, the bridge that its guests get here. Others keep "
+        "their names.",
+        expects="pairs of names, such as {br0: br20}",
+    ),
+    Field(
+        name="services",
+        shape="options",
+        key=GUEST_NAME,
+        default={},
+        help="For each guest, how its service is asked after a switch, if it has another address here. Default: "
+        "its `service.probe` at home.",
+        expects="guests with probes, such as {web1: 'tcp://192.0.2.7:443'}",
+    ),
+    flag_field(
+        "unencrypted",
+        default=False,
+        help="Guests whose disks libvirt encrypts at the home site get site replicas too, which are unencrypted.",
+    ),
+    Field(
+        name="hook",
+        parse=parsers.absolute_path,
+        help="A program that is called when a guest has been started at this site by a switch, as to change its "
+        "address in DNS.",
+        expects="an absolute path",
+    ),
+    duration_field("rehearse", "1d", "366d", default="90d", help="The age at which a rehearsal is overdue."),
+)

@@ -21,7 +21,22 @@ from kvmha.features.drill.faults.node_fault import (
 from kvmha.features.drill.faults.plan import NFT_TABLE, Fault, FaultPlan
 
 __all__ = [
-    "ANSWER_DELAY_S", "GRACE_S", "LOG", "OUTLIVE_BOOT", "PLANS", "STATE", "STATES", "NFT_TABLE", "UNIT",
-    "Fault", "InjectedFault", "FaultPlan",
-    "find_fault", "find_interfaces", "read_links", "plan_fault", "inject_fault", "revert_fault",
-]  # fmt: skip
+    "ANSWER_DELAY_S",
+    "GRACE_S",
+    "LOG",
+    "OUTLIVE_BOOT",
+    "PLANS",
+    "STATE",
+    "STATES",
+    "NFT_TABLE",
+    "UNIT",
+    "Fault",
+    "InjectedFault",
+    "FaultPlan",
+    "find_fault",
+    "find_interfaces",
+    "read_links",
+    "plan_fault",
+    "inject_fault",
+    "revert_fault",
+]

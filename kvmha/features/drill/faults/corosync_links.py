@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import COMMAND_TIMEOUT_S, resolve_name
 from kvmha.nodes import own_name
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
 
@@ -46,7 +47,8 @@ def find_interfaces(host: Host, link_numbers: tuple[str, ...]) -> tuple[str, ...
 
 def find_peers(host: Host, link_numbers: tuple[str, ...]) -> tuple[str, ...]:
     """Return the addresses of all other nodes on links, on all links where none is named. Raises UserError."""
-    name, links = own_name(host), read_links(host)
+    name = own_name(host)
+    links = read_links(host)
     by_node = [links.get(number, {}) for number in link_numbers or sorted(links)]
     addresses = [link_address for nodes in by_node for node, link_address in sorted(nodes.items()) if node != name]
     return tuple(dict.fromkeys(address for link_address in addresses for address in _resolve(host, link_address)))

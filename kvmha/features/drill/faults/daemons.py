@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.drill.catalogue import PACEMAKER_DAEMONS
@@ -21,7 +22,6 @@ from kvmha.tools.linux import processes
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 LIBVIRT_UNITS = ("virtqemud.service", "libvirtd.service")
 
-COROSYNC, PACEMAKER = "corosync.service", "pacemaker.service"
+COROSYNC = "corosync.service"
+PACEMAKER = "pacemaker.service"
 
 AGENT_ACTIONS = ("monitor", "start", "stop", "migrate_to", "migrate_from")
 """What Pacemaker asks of a guest's agent while a cluster runs."""
@@ -92,10 +93,12 @@ def _plan_agent_kill(action: str) -> Callable[[Host, Fault], FaultPlan]:
     def plan(host: Host, fault: Fault) -> FaultPlan:
         argv = (kvmha_path(host), "drill", "at-node", "hunt", "--guest", fault.name_of_guest, "--action", action)
         return FaultPlan(
-            act=background_argv(fault, *argv), undo=(stop_background_argv(),), keep=(AGENT_KILLED_FILE, ""),
+            act=background_argv(fault, *argv),
+            undo=(stop_background_argv(),),
+            keep=(AGENT_KILLED_FILE, ""),
             then_kill_guest=action in ACTIONS_AFTER_FAILURE,
             message=f"the agent of {fault.name_of_guest} will be killed in its next {action}",
-        )  # fmt: skip
+        )
 
     return plan
 

@@ -5,6 +5,8 @@ The kernel ends the memory's first when it has to end somebody, and systemd ends
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.features.drill.faults import corosync_links as of_links
 from kvmha.features.drill.faults.plan import (
@@ -20,7 +22,6 @@ from kvmha.nodes import own_name
 from kvmha.policy.units import KIB, MIB
 from kvmha.tools.linux import capacity, meminfo
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
@@ -57,7 +58,7 @@ def _cpu(host: Host, fault: Fault) -> FaultPlan:
         act=background_argv(fault, "sh", "-c", SPIN, "spin", str(count)),
         undo=(stop_background_argv(),),
         message=f"{count} programs keep the processors busy",
-    )  # fmt: skip
+    )
 
 
 def _memory(host: Host, fault: Fault) -> FaultPlan:
@@ -71,7 +72,7 @@ def _memory(host: Host, fault: Fault) -> FaultPlan:
         act=background_argv(fault, *argv, properties=("--property=OOMScoreAdjust=1000",)),
         undo=(stop_background_argv(),),
         message=f"{size} of {free} MiB of free memory are allocated",
-    )  # fmt: skip
+    )
 
 
 def _io(host: Host, fault: Fault) -> FaultPlan:
@@ -85,11 +86,13 @@ def _io(host: Host, fault: Fault) -> FaultPlan:
             f"{folder}: its file system {mount} ({kind}) is shared with other hosts"
             " (give a folder on a local disk with --path)"
         )
-    file, size = f"{folder if folder != '/' else ''}/{WRITTEN_NAME}", fault.size_mib or DEFAULT_SIZE_MIB
+    file = f"{folder if folder != '/' else ''}/{WRITTEN_NAME}"
+    size = fault.size_mib or DEFAULT_SIZE_MIB
     return FaultPlan(
-        act=background_argv(fault, "sh", "-c", WRITE, "write", file, str(size)), undo=(stop_background_argv(),),
+        act=background_argv(fault, "sh", "-c", WRITE, "write", file, str(size)),
+        undo=(stop_background_argv(),),
         message=f"{size} MiB are written to {mount} repeatedly",
-    )  # fmt: skip
+    )
 
 
 def _network(host: Host, fault: Fault) -> FaultPlan:

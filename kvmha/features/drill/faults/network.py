@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.cluster.facts.fence_levels import list_acting
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError
@@ -12,7 +14,6 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import tc
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -70,9 +71,11 @@ def _link_cut(host: Host, fault: Fault) -> FaultPlan:
 def _links_cut(host: Host, fault: Fault) -> FaultPlan:
     names = of_links.find_interfaces(host, fault.links)
     return drop_packets(
-        message=f"all packets on {', '.join(names)} are dropped", is_late=True,
-        incoming=[f'iifname "{name}"' for name in names], outgoing=[f'oifname "{name}"' for name in names],
-    )  # fmt: skip
+        message=f"all packets on {', '.join(names)} are dropped",
+        is_late=True,
+        incoming=[f'iifname "{name}"' for name in names],
+        outgoing=[f'oifname "{name}"' for name in names],
+    )
 
 
 CUT_AND_HEAL = """\
@@ -104,17 +107,20 @@ def _link_one_way(host: Host, fault: Fault) -> FaultPlan:
 def _links_one_way(host: Host, fault: Fault) -> FaultPlan:
     names = of_links.find_interfaces(host, fault.links)
     return drop_packets(
-        message=f"packets that arrive on {', '.join(names)} are dropped; outgoing ones pass", is_late=True,
-        incoming=[f'iifname "{name}"' for name in names], outgoing=(),
-    )  # fmt: skip
+        message=f"packets that arrive on {', '.join(names)} are dropped; outgoing ones pass",
+        is_late=True,
+        incoming=[f'iifname "{name}"' for name in names],
+        outgoing=(),
+    )
 
 
 def _link_loss(host: Host, fault: Fault) -> FaultPlan:
     name, incoming, _ = _match_link(host, fault)
     return drop_packets(
         message=f"{fault.percent} % of the packets of other nodes on {name} are dropped",
-        incoming=[f"{match} numgen random mod 100 < {fault.percent}" for match in incoming], outgoing=(),
-    )  # fmt: skip
+        incoming=[f"{match} numgen random mod 100 < {fault.percent}" for match in incoming],
+        outgoing=(),
+    )
 
 
 def _link_mtu(host: Host, fault: Fault) -> FaultPlan:
@@ -124,7 +130,7 @@ def _link_mtu(host: Host, fault: Fault) -> FaultPlan:
         message=f"packets of more than {MAX_BYTES} bytes between the nodes on {name} are silently dropped",
         incoming=[f"{match} meta length > {MAX_BYTES}" for match in incoming],
         outgoing=[f"{match} meta length > {MAX_BYTES}" for match in outgoing],
-    )  # fmt: skip
+    )
 
 
 def _link_delay(host: Host, fault: Fault) -> FaultPlan:
@@ -141,7 +147,7 @@ def _link_delay(host: Host, fault: Fault) -> FaultPlan:
         act=tc.add_delay_argv(name, fault.delay_ms),
         undo=(tc.remove_delay_argv(name),),
         message=f"packets that leave on {name} are delayed by {fault.delay_ms} ms",
-    )  # fmt: skip
+    )
 
 
 def _qdevice_lost(host: Host, fault: Fault) -> FaultPlan:
@@ -185,10 +191,11 @@ def _self_fencing(host: Host, fault: Fault) -> FaultPlan:
     cut = of_links.find_interfaces(host, fault.links) if is_target else ()
     lost = f"no fence device can be reached at {', '.join(addresses) or 'any address'}"
     return drop_packets(
-        message=f"all packets on {', '.join(cut)} are dropped, and {lost}" if is_target else lost, is_late=is_target,
+        message=f"all packets on {', '.join(cut)} are dropped, and {lost}" if is_target else lost,
+        is_late=is_target,
         incoming=[*(f'iifname "{name}"' for name in cut), *(f"{_ip_family(ip)} saddr {ip}" for ip in addresses)],
         outgoing=[*(f'oifname "{name}"' for name in cut), *(f"{_ip_family(ip)} daddr {ip}" for ip in addresses)],
-    )  # fmt: skip
+    )
 
 
 def _device_addresses(host: Host, target: str) -> dict[str, str]:

@@ -8,6 +8,7 @@ it if the reboot reverts the fault as well, and elsewhere if not.
 from __future__ import annotations
 
 import json
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, no_such
 from kvmha.features.drill.faults import daemons, load, network, storage
@@ -27,7 +28,6 @@ from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.systemd import systemctl
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
@@ -58,9 +58,12 @@ RETRY_S = 5
 PLANS = {**of_host.PLANS, **network.PLANS, **daemons.PLANS, **storage.PLANS, **load.PLANS}
 
 GONE_ERRORS = (
-    "No such file or directory", "not loaded", "Cannot delete qdisc with handle of zero", "Invalid handle",
+    "No such file or directory",
+    "not loaded",
+    "Cannot delete qdisc with handle of zero",
+    "Invalid handle",
     "must match existing qdisc",
-)  # fmt: skip
+)
 """What nft, systemctl and tc say of what is not there any more."""
 
 
@@ -197,10 +200,17 @@ def revert_fault(host: Host) -> tuple[str, ...]:
 def _set_timer(host: Host, fault: Fault) -> None:
     lasts = fault.hold_s + GRACE_S + max(fault.at - host.wall_clock(), 0.0)
     host.run(
-        *systemctl.transient_argv(UNIT), f"--on-active={lasts:g}",
-        "--timer-property=AccuracySec=100ms", "--property=Restart=on-failure", f"--property=RestartSec={RETRY_S}",
-        kvmha_path(host), "drill", "at-node", "undo", timeout=COMMAND_TIMEOUT_S,
-    )  # fmt: skip
+        *systemctl.transient_argv(UNIT),
+        f"--on-active={lasts:g}",
+        "--timer-property=AccuracySec=100ms",
+        "--property=Restart=on-failure",
+        f"--property=RestartSec={RETRY_S}",
+        kvmha_path(host),
+        "drill",
+        "at-node",
+        "undo",
+        timeout=COMMAND_TIMEOUT_S,
+    )
 
 
 def _stop_timer(host: Host) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import (
     COMMAND_TIMEOUT_S,
@@ -23,7 +25,6 @@ from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.drbd.commands import is_version_9
 from kvmha.tools.linux import mountinfo
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -120,9 +121,10 @@ def _split_brain(host: Host, fault: Fault) -> FaultPlan:
             "(give a node with a secondary replica as --node)"
         )
     return FaultPlan(
-        act=("sh", "-c", SPLIT, "part", *names), undo=(("sh", "-c", GIVE_WAY, "give-way", *names),),
+        act=("sh", "-c", SPLIT, "part", *names),
+        undo=(("sh", "-c", GIVE_WAY, "give-way", *names),),
         message=f"its replicas of {', '.join(names)} are marked as written independently",
-    )  # fmt: skip
+    )
 
 
 def _shared_resources(host: Host, node: str) -> list[str]:
@@ -189,15 +191,17 @@ def _disk_error(host: Host, fault: Fault) -> FaultPlan:
         # It says why first, and that it failed last.
         reason = (done.err or done.out).strip().partition("\n")[0][:120]
         raise UserError(f"{fault.path}: not a device-mapper device: {reason}")
-    name, number = fields[0], f"{fields[1]}:{fields[2]}"
+    name = fields[0]
+    number = f"{fields[1]}:{fields[2]}"
     _require_unmounted(host, fault.path, number)
     table = host.run(*dmsetup.table_argv(name), timeout=COMMAND_TIMEOUT_S).out
     attach = ("sh", "-c", ATTACH, "attach", *_attached_volumes(host))
     return FaultPlan(
-        act=dmsetup.fail_requests_argv(name), keep=(SAVED_TABLE, table),
+        act=dmsetup.fail_requests_argv(name),
+        keep=(SAVED_TABLE, table),
         undo=(*dmsetup.restore_table_argvs(name, SAVED_TABLE), attach),
         message=f"{fault.path} returns an error for every request",
-    )  # fmt: skip
+    )
 
 
 ATTACH = """\

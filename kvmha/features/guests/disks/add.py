@@ -6,6 +6,7 @@ The definition has the disk before QEMU does, so a failover never lacks a disk t
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError
@@ -19,7 +20,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, PREFIXES, name_source
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -48,7 +48,8 @@ def add_disk(host: Host, name: str, words: Sequence[str], options: ChangeOptions
         if not is_defined:
             guest.refuse_other_nodes(guest.pools.storage(disk.pool))
             guest.check_planned(_with_disk(guest, disk, bus), disk, [*objections, *guest.find_saved_state()])
-        node, obstacle = guest.choose_node(), ""
+        node = guest.choose_node()
+        obstacle = ""
         if guest.node and bus in FIXED_BUSES and disk.target not in guest.running:
             obstacle = f"{bus} disks cannot be plugged into a running guest"
         if guest.operation.proceed():
@@ -63,8 +64,14 @@ def add_disk(host: Host, name: str, words: Sequence[str], options: ChangeOptions
                 )
             )
         guest.end_work(disk)
-    return DiskOutcome(guest=name, target=disk.target, result="waiting" if obstacle else "added", source=disk.source,
-                       pool=disk.pool, size=disk.size)  # fmt: skip
+    return DiskOutcome(
+        guest=name,
+        target=disk.target,
+        result="waiting" if obstacle else "added",
+        source=disk.source,
+        pool=disk.pool,
+        size=disk.size,
+    )
 
 
 def _parse_wish(name: str, words: Sequence[str]) -> Wish:
@@ -80,9 +87,11 @@ def _parse_wish(name: str, words: Sequence[str]) -> Wish:
 
 def _plan(guest: GuestDisks, wish: Wish) -> tuple[PoolDisk, str, list[str]]:
     """Return the disk as its record will be, its bus, and the objections to it."""
-    disk, size = guest.pools.disks.get(wish.what), 0
+    disk = guest.pools.disks.get(wish.what)
+    size = 0
     if disk is None:
-        size, storage = _parse_size(guest.name, wish.what), guest.pools.storage(wish.pool)
+        size = _parse_size(guest.name, wish.what)
+        storage = guest.pools.storage(wish.pool)
         storage.refuse_unready()
         same = (storage.pool.name, storage.round_size(size))
         begun = guest.pools.find_unfinished(guest.name, ADD)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import conflicts, limits, safety
 from kvmha.actions.command_frame.frame import operate
@@ -27,7 +28,6 @@ from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, STALE_OWNER, forget_d
 from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterator
 
@@ -88,7 +88,8 @@ class GuestDisks(LiveGuest):
 
     def find_disk(self, target: str) -> Disk:
         """Return a hard disk of the definition which the guest, if it runs, has alike or not at all."""
-        disk, running = self.defined.get(target), self.running.get(target)
+        disk = self.defined.get(target)
+        running = self.running.get(target)
         if disk is None and running is not None:
             raise self.refusal(
                 target,
@@ -197,9 +198,15 @@ class GuestDisks(LiveGuest):
     def plan(self, xml: str, *also: Callable[[Element], None], released: Collection[str] = ()) -> GuestChange:
         """Return the change to a definition. The guest stays tied to all DRBD resources but the ``released`` ones."""
         return change.plan_update(
-            self.host, self.live, self.store.described, self.name, xml, source=self.name, author=self.options.author,
+            self.host,
+            self.live,
+            self.store.described,
+            self.name,
+            xml,
+            source=self.name,
+            author=self.options.author,
             released=released,
-        ).replace(also=also)  # fmt: skip
+        ).replace(also=also)
 
     def check_planned(self, xml: str, disk: PoolDisk, objections: Collection[str]) -> None:
         """Check a definition before its new disk is made, and so without the constraints to that."""
@@ -209,7 +216,8 @@ class GuestDisks(LiveGuest):
 
     def plan_release(self, xml: str, source: str, *also: Callable[[Element], None]) -> GuestChange:
         """Return the change by which the guest gives up a source that QEMU does not have, and ``xml`` does not name."""
-        made, resource = self.pools.find_by_source(source), self.find_drbd(source)
+        made = self.pools.find_by_source(source)
+        resource = self.find_drbd(source)
         if made is not None:
             also = (*also, functools.partial(self.pools.give_up, disk=made))
         elif resource:
@@ -260,7 +268,8 @@ class GuestDisks(LiveGuest):
 
     def report_left(self, source: str) -> None:
         """Report what becomes of a source that the guest no longer has."""
-        made, report = self.pools.find_by_source(source), self.options.report
+        made = self.pools.find_by_source(source)
+        report = self.options.report
         report(f"{self.name}: snapshots stay with the old disk, and kvmha snapshot restore can no longer use them")
         if made is not None:
             back = advise(f"kvmha disk add {self.name} {made.name}", "brings it back")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.features.guests.disks.changed_guest import LARGEST, DiskOutcome, claim_guest
 from kvmha.features.guests.disks.images import INFO_TIMEOUT_S, GuestImage
@@ -13,7 +15,6 @@ from kvmha.storage import layers
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.qemu.qemu_block_commands import parse_broken_bitmap
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.guest_config.guest_store import ChangeOptions
     from kvmha.features.guests.disks.changed_guest import GuestDisks
@@ -25,7 +26,8 @@ if TYPE_CHECKING:
 def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeOptions) -> DiskOutcome:
     """Grow a disk to a size, or by one with a plus. Raises UserError, CommandError."""
     try:
-        amount, is_added = parse_size(size_text.removeprefix("+")), size_text.startswith("+")
+        amount = parse_size(size_text.removeprefix("+"))
+        is_added = size_text.startswith("+")
     except ValueError:
         raise UserError(f'{name}: not valid: "{size_text}" (expected a size such as 60G, or +10G)') from None
     with claim_guest(host, name, options, word, size_text) as guest:
@@ -34,7 +36,8 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
         disk = guest.find_disk(target)
         guest.refuse_jobs()
         guest.refuse_foreign_use(disk)
-        made, image = guest.find_made(disk), GuestImage(guest, disk)
+        made = guest.find_made(disk)
+        image = GuestImage(guest, disk)
         begun = made.work_size if made is not None and made.work == GROW else 0
         with image.refusing():
             # Only a Primary opens DRBD, and a stopped guest may have none.
@@ -66,8 +69,14 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
             options.report(f"{name}: {target} would be grown to {format_bytes(size)}")
         if is_grown and made is not None:
             guest.end_work(made, size=size, work_size=0)
-    return DiskOutcome(guest=name, target=target, result="grown" if is_grown else "unchanged", size=size,
-                       source=name_source(disk), pool=made.pool if made else "")  # fmt: skip
+    return DiskOutcome(
+        guest=name,
+        target=target,
+        result="grown" if is_grown else "unchanged",
+        size=size,
+        source=name_source(disk),
+        pool=made.pool if made else "",
+    )
 
 
 def _refuse_size(guest: GuestDisks, target: str, size: int, now: int) -> None:
@@ -119,7 +128,8 @@ def _grow_without_broken_bitmaps(guest: GuestDisks, disk: Disk, made: PoolDisk |
 
 
 def _grow(guest: GuestDisks, disk: Disk, made: PoolDisk | None, size: int) -> None:
-    target, was_open = disk.target, disk.target in guest.running
+    target = disk.target
+    was_open = disk.target in guest.running
     if made is not None:
         guest.pools.update(made, work=GROW, work_size=size, guest=guest.name, target=target)
         guest.pools.storage(made.pool).grow(made, size, is_open=was_open)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.pools import held_disks
@@ -15,7 +16,6 @@ from kvmha.tools import drbd
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.qemu import qemu_block_commands, qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
@@ -24,20 +24,23 @@ if TYPE_CHECKING:
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.qemu.qemu_block import BlockAccess
 
-INFO_TIMEOUT_S, WORK_TIMEOUT_S = 60.0, 1800.0
+INFO_TIMEOUT_S = 60.0
+WORK_TIMEOUT_S = 1800.0
 
 
 class GuestImage:
     """One disk, with all its layers. Methods raise CommandError."""
 
     def __init__(self, guest: GuestDisks, disk: Disk) -> None:
-        self._guest, self._disk = guest, disk
+        self._guest = guest
+        self._disk = disk
         self.node = guest.node or guest.find_primary(name_source(disk)) or guest.choose_node()
 
     @functools.cached_property
     def closed_size(self) -> int:
         """The bytes of a DRBD device that a check does not open, as it need not or may not promote it; else 0."""
-        guest, resource = self._guest, self._guest.find_drbd(name_source(self._disk))
+        guest = self._guest
+        resource = self._guest.find_drbd(name_source(self._disk))
         if self._disk.target in guest.running or not held_disks.refuse_unavailable(guest.host, [resource], self.node):
             return 0
         if not (self._disk.image.is_plain or guest.options.is_dry_run):
@@ -51,7 +54,8 @@ class GuestImage:
 
     def query_size(self) -> int:
         """Return the bytes that the guest sees."""
-        guest, target = self._guest, self._disk.target
+        guest = self._guest
+        target = self._disk.target
         if target in guest.running:
             return guest.libvirt.query_size(guest.identity, target)
         size = self.closed_size or qemu_img.parse_size(self.query_info())
@@ -71,7 +75,8 @@ class GuestImage:
 
     def remove_bitmap(self, name: str) -> None:
         """Remove a bitmap of the image, by the guest's QEMU if that has it open."""
-        guest, running = self._guest, self._guest.running.get(self._disk.target)
+        guest = self._guest
+        running = self._guest.running.get(self._disk.target)
         if running is None:
             self._run(lambda access: qemu_block_commands.remove_bitmap_argv(access, name), WORK_TIMEOUT_S, write=True)
         else:
@@ -83,15 +88,22 @@ class GuestImage:
 
         While a disk is held, ``check`` is called again and again, and ends the copy by its error.
         """
-        guest, nodes = self._guest, self._guest.pools.access
+        guest = self._guest
+        nodes = self._guest.pools.access
         progress = Progress(guest.host, guest.options.report, f"{guest.name}: copying {self._disk.target}")
         held = guest.hold(self.node, name_source(self._disk), image.path)
         with held as renew, layers.reach(guest.host, self._disk, write=False) as source:
             copy = functools.partial(
-                copy_disk, guest.host, source, image, size, on_progress=progress.update, is_shared=True,
+                copy_disk,
+                guest.host,
+                source,
+                image,
+                size,
+                on_progress=progress.update,
+                is_shared=True,
                 bandwidth_mib_s=bandwidth_mib_s,
                 remote=None if self.node == nodes.here else functools.partial(nodes.argv, self.node),
-            )  # fmt: skip
+            )
             if renew is None:
                 copy()
                 return
@@ -114,6 +126,7 @@ class GuestImage:
             raise UserError(f"{subject}: {error}") from None
 
     def _run(self, argv: Callable[[BlockAccess], tuple[str, ...]], timeout: float, *, write: bool = False) -> str:
-        guest, sources = self._guest, () if self._disk.target in self._guest.running else (name_source(self._disk),)
+        guest = self._guest
+        sources = () if self._disk.target in self._guest.running else (name_source(self._disk),)
         with guest.hold(self.node, *sources), layers.reach(guest.host, self._disk, write=write) as access:
             return guest.pools.access.run(self.node, *access.launcher, *argv(access), timeout=timeout).out

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.guest_watch import RunWatch
 from kvmha.actions.command_frame.progress import Progress
@@ -15,14 +16,14 @@ from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.guest_config.change import GuestChange
     from kvmha.features.guests.disks.changed_guest import GuestDisks
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Element
 
-POLL_S, CIB_TIMEOUT_S = 0.5, 60.0
+POLL_S = 0.5
+CIB_TIMEOUT_S = 60.0
 
 BITMAP_PREFIX = "kvmha-"
 """Of the bitmaps that backups keep in an image."""
@@ -36,12 +37,16 @@ def refuse_new_actions(root: Element, name: str, watch: RunWatch) -> None:
 
 def copy(guest: GuestDisks, disk: PoolDisk, bandwidth_mib_s: int) -> None:
     """Return when QEMU has copied all, and writes to both disks. Raises CommandError, UserError."""
-    host, libvirt, identity, target = guest.host, guest.libvirt, guest.identity, disk.target
+    host = guest.host
+    libvirt = guest.libvirt
+    identity = guest.identity
+    target = disk.target
     if disk_elements.find_mirror(guest.running_xml, target) is None:
         _remove_bitmaps(guest, target)
         destination = disk_elements.format_element(guest.pools.storage(disk.pool).make_element(disk))
         guest.open_in_qemu(disk, lambda: libvirt.start_copy(identity, target, destination))
-    progress, is_set_up = Progress(host, guest.options.report, f"{guest.name}: copying {target}"), False
+    progress = Progress(host, guest.options.report, f"{guest.name}: copying {target}")
+    is_set_up = False
     while True:
         mirror = disk_elements.find_mirror(libvirt.query_running(identity), target)
         if mirror is None or mirror.source != disk.source:
@@ -78,7 +83,9 @@ def _keep_holes(guest: GuestDisks, target: str, index: str) -> None:
 
 def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
     """Pause the guest, and store the definition that names its copy. ``end`` has to follow in any case."""
-    host, libvirt, identity = guest.host, guest.libvirt, guest.identity
+    host = guest.host
+    libvirt = guest.libvirt
+    identity = guest.identity
     watch = RunWatch(guest.live.root, guest.name)
 
     def allow(root: Element) -> None:

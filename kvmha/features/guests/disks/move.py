@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import limits
 from kvmha.actions.command_frame.frame import SAME_COMMAND
@@ -30,7 +31,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.guest_config.change import GuestChange
     from kvmha.actions.guest_config.guest_store import ChangeOptions
@@ -51,7 +51,8 @@ def move_disk(
     """Move a disk into a pool. Raises UserError, CommandError."""
     options = options.replace(author=options.author.replace(name=f"{options.author.name}{MOVED}"))
     with claim_guest(host, name, options, word, pool) as guest:
-        target, storage = guest.find_target(word), guest.pools.storage(pool)
+        target = guest.find_target(word)
+        storage = guest.pools.storage(pool)
         guest.operation.check_unfinished(guest.live, disk=target)
         new = guest.find_unfinished(MOVE, target)
         if new is not None and new.pool != storage.pool.name:
@@ -107,8 +108,15 @@ def cancel_move(host: Host, name: str, word: str, options: ChangeOptions) -> Dis
 
 
 def _outcome(new: PoolDisk, result: str) -> DiskOutcome:
-    return DiskOutcome(guest=new.guest, target=new.target, result=result, source=new.source, pool=new.pool,
-                       size=new.size, left=new.origin)  # fmt: skip
+    return DiskOutcome(
+        guest=new.guest,
+        target=new.target,
+        result=result,
+        source=new.source,
+        pool=new.pool,
+        size=new.size,
+        left=new.origin,
+    )
 
 
 def _is_defined(guest: GuestDisks, new: PoolDisk) -> bool:
@@ -123,7 +131,9 @@ def _end_switch(guest: GuestDisks) -> None:
 
 def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> PoolDisk:
     """Return the copy as its record will be. Raises UserError if the disk cannot be moved."""
-    storage, image, is_open = guest.pools.storage(pool), GuestImage(guest, disk), disk.target in guest.running
+    storage = guest.pools.storage(pool)
+    image = GuestImage(guest, disk)
+    is_open = disk.target in guest.running
     guest.refuse_foreign_use(disk)
     if limits.is_encrypted(disk):
         raise guest.refusal(disk.target, limits.ENCRYPTED, "pools do not encrypt their disks")
@@ -149,8 +159,9 @@ def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> P
         takes = f"the copy of {disk.target} takes all {format_bytes(wanted)} in {pool} until fstrim runs in the guest"
         guest.options.report(f"{guest.name}: {takes} (stop the guest first to copy only its data)")
     if begun is None:
-        new = guest.pools.plan(guest.name, disk.target, wanted, work=MOVE, pool=pool, origin=name_source(disk),
-                               needed=needed)  # fmt: skip
+        new = guest.pools.plan(
+            guest.name, disk.target, wanted, work=MOVE, pool=pool, origin=name_source(disk), needed=needed
+        )
     else:
         new = begun
         # The move was decided when it began, and status advises this command to end it.
@@ -163,7 +174,9 @@ def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> P
 
 def _inspect(guest: GuestDisks, disk: Disk, image: GuestImage, size: int) -> tuple[list[str], int]:
     """Return the objections to a move, and how many bytes the copy takes at most."""
-    objections, needed, made = [], size, guest.find_made(disk)
+    objections = []
+    needed = size
+    made = guest.find_made(disk)
     # A running QEMU also reads disks that qemu-img does not.
     with contextlib.suppress(CommandError):
         # No snapshot's name begins with a slash.
@@ -233,14 +246,17 @@ def _move_open(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> PoolDi
 
 def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> PoolDisk:
     """Copy a disk that QEMU does not have. The cluster may start the guest: the move then gives way."""
-    watch, image = RunWatch(guest.live.root, guest.name), GuestImage(guest, guest.defined[new.target])
+    watch = RunWatch(guest.live.root, guest.name)
+    image = GuestImage(guest, guest.defined[new.target])
     new = _make(guest, new, image.node, must_be_empty=True)
     guest.read()
     guest.options.report(f"{guest.name}: copying {new.target} to {new.pool} on {image.node}")
     image.copy_to(
-        guest.pools.storage(new.pool).image(new), new.size, bandwidth_mib_s,
+        guest.pools.storage(new.pool).image(new),
+        new.size,
+        bandwidth_mib_s,
         lambda: mirror.refuse_new_actions(cib.query_document(guest.host).root, guest.name, watch),
-    )  # fmt: skip
+    )
     planned = _plan_switch(guest, new)
 
     def store(root: Element) -> None:
@@ -281,5 +297,5 @@ def _report_running_settings(guest: GuestDisks, new: PoolDisk) -> None:
     element = disk_elements.find_element(guest.running_xml, new.target) if guest.node else None
     if element is not None and find_attribute(element, "driver", "cache") not in DIRECT_CACHES:
         guest.options.report(
-        f"{guest.name}: {new.target} still uses the host's cache, so the guest cannot migrate until its next "
-        "start")  # fmt: skip
+            f"{guest.name}: {new.target} still uses the host's cache, so the guest cannot migrate until its next start"
+        )

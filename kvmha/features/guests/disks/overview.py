@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame.unfinished import format_continuation
@@ -25,7 +26,6 @@ from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.qemu import qemu_img
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.features.guests.overview import GuestOverview
     from kvmha.host import Host
@@ -36,7 +36,10 @@ if TYPE_CHECKING:
 TIMEOUT_S = 10.0
 """For the sizes of all disks; a node or a server may be away."""
 
-IN_USE, WAITING, UNFINISHED, UNUSED = "in use", "waiting", "unfinished", "unused"
+IN_USE = "in use"
+WAITING = "waiting"
+UNFINISHED = "unfinished"
+UNUSED = "unused"
 
 
 class DiskOverview(Record):
@@ -62,7 +65,8 @@ class DiskOverview(Record):
 def list_disks(host: Host, name: str = "") -> list[DiskOverview]:
     """Return the disks of one guest, which may have been removed, or of all. Raises UserError."""
     live = query_cluster(host)
-    guests, made = overview.list_guests(host, live, safety.query_status(host), only=name), pool_disks.read(live.records)
+    guests = overview.list_guests(host, live, safety.query_status(host), only=name)
+    made = pool_disks.read(live.records)
     names = sorted({*(guest.name for guest in guests), *(disk.guest for disk in made.values())})
     if name and name not in names:
         raise no_such("guest", name, names)
@@ -70,13 +74,19 @@ def list_disks(host: Host, name: str = "") -> list[DiskOverview]:
     shown = [guest for guest in guests if name in ("", guest.name) and definitions[guest.name]]
     libvirt.import_binding()
     calls = [functools.partial(_query_sizes, host, live, guest, definitions[guest.name]) for guest in shown]
-    by_source, rows = {disk.source: disk for disk in made.values()}, []
+    by_source = {disk.source: disk for disk in made.values()}
+    rows = []
     for guest, sizes in zip(shown, host.call_in_parallel(calls, what="libvirt", timeout=TIMEOUT_S)):
         for target, disk in parse_hard_disks(definitions[guest.name]).items():
             size = None if isinstance(sizes, BaseException) else sizes.get(target)
             is_waiting = bool(guest.node) and not isinstance(sizes, BaseException) and target not in sizes
-            row = DiskOverview(guest=guest.name, target=target, source=name_source(disk), size=size,
-                               state=WAITING if is_waiting else IN_USE)  # fmt: skip
+            row = DiskOverview(
+                guest=guest.name,
+                target=target,
+                source=name_source(disk),
+                size=size,
+                state=WAITING if is_waiting else IN_USE,
+            )
             rows.append(_with_record(row, by_source[row.source]) if row.source in by_source else row)
     named = {name_source(disk) for xml in definitions.values() if xml for disk in parse_hard_disks(xml).values()}
     for record in made.values():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import change
@@ -14,7 +15,6 @@ from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.pacemaker import cib
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.actions.guest_config.guest_store import ChangeOptions
     from kvmha.features.guests.disks.changed_guest import GuestDisks
@@ -30,7 +30,8 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
         guest.operation.check_unfinished(guest.live, disk=target)
         guest.refuse_jobs()
         source = _find_half_removed(guest, target) or name_source(guest.find_disk(target))
-        made, is_open = guest.pools.find_by_source(source), target in guest.running
+        made = guest.pools.find_by_source(source)
+        is_open = target in guest.running
         bus = disk_elements.find_bus(guest.running_xml, target) if is_open else ""
         xml = disk_elements.remove_disk(guest.xml, target)
         marks = [functools.partial(guest.pools.edit, disk=made, work=REMOVE, guest=name, target=target)] if made else []
@@ -44,8 +45,15 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
                 cib.apply_edit(host, first.apply)
             if is_open and bus not in FIXED_BUSES:
                 _detach(guest, target, source, timeout_s)
-    outcome = DiskOutcome(guest=name, target=target, result="removed", source=source, left=source,
-                          pool=made.pool if made else "", size=made.size if made else 0)  # fmt: skip
+    outcome = DiskOutcome(
+        guest=name,
+        target=target,
+        result="removed",
+        source=source,
+        left=source,
+        pool=made.pool if made else "",
+        size=made.size if made else 0,
+    )
     if bus in FIXED_BUSES:
         steps = "run " + advise(f"kvmha guest restart {name}") + ", then repeat this command"
         options.report(
@@ -81,7 +89,9 @@ def _find_objections(guest: GuestDisks, target: str) -> list[str]:
 
 def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> None:
     """Unplug a disk that the definition no longer has, and give it up. Fails if the guest keeps it."""
-    libvirt, identity, reason = guest.libvirt, guest.identity, f"has not released {target} within {timeout_s:g} s"
+    libvirt = guest.libvirt
+    identity = guest.identity
+    reason = f"has not released {target} within {timeout_s:g} s"
     try:
         libvirt.request_detach(identity, target)
         for _ in guest.host.poll(timeout_s, POLL_S):

@@ -19,7 +19,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.cib.reader import Reader
-from kvmha.tools.pacemaker.cib.records import (  # fmt: skip
+from kvmha.tools.pacemaker.cib.records import (
     STONITH,
     Alert,
     Cib,
@@ -48,11 +48,41 @@ if TYPE_CHECKING:
     from kvmha.host import Host
 
 __all__ = [
-    "Alert", "Cib", "Colocation", "Document", "Element", "Expression", "FencingLevel", "Location", "Node", "Operation",
-    "OptionSet", "Order", "Recipient", "Resource", "ResourceSet", "Rule", "STONITH", "Tag", "Ticket", "Unread",
-    "apply_edit", "format_tree", "is_true", "load", "operation_timeout_ms", "parse", "parse_interval_ms",
-    "parse_resource", "parse_timeout_ms", "parse_tree", "query", "query_argv", "query_document", "read_records",
-]  # fmt: skip
+    "Alert",
+    "Cib",
+    "Colocation",
+    "Document",
+    "Element",
+    "Expression",
+    "FencingLevel",
+    "Location",
+    "Node",
+    "Operation",
+    "OptionSet",
+    "Order",
+    "Recipient",
+    "Resource",
+    "ResourceSet",
+    "Rule",
+    "STONITH",
+    "Tag",
+    "Ticket",
+    "Unread",
+    "apply_edit",
+    "format_tree",
+    "is_true",
+    "load",
+    "operation_timeout_ms",
+    "parse",
+    "parse_interval_ms",
+    "parse_resource",
+    "parse_timeout_ms",
+    "parse_tree",
+    "query",
+    "query_argv",
+    "query_document",
+    "read_records",
+]
 
 Element = etree._Element
 """An element of a CIB's tree, for annotations."""
@@ -106,7 +136,8 @@ MAX_BYTES = 32 * 1024 * 1024
 def parse_tree(text: str | bytes, source: str = "the CIB") -> Element:
     """Return a new tree that the caller may change, entities not expanded. Raises UserError if it is not a CIB."""
     if len(text) > MAX_BYTES:
-        size, limit = len(text) >> 20, MAX_BYTES >> 20
+        size = len(text) >> 20
+        limit = MAX_BYTES >> 20
         raise UserError(f"{source}: too large: {size} MiB (at most {limit} MiB, about 3,000 guests)")
     parser = etree.XMLParser(resolve_entities=False, no_network=True, remove_blank_text=True)
     try:

@@ -10,11 +10,11 @@ import base64
 import binascii
 import json
 import zlib
+from typing import TYPE_CHECKING
 
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items, own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
@@ -51,7 +51,8 @@ def follow(root: Element, before: cib.Cib, names: Iterable[str], only: Collectio
     digests = read(before)
     if not digests:
         return
-    old, new = configuration_items.items(before), configuration_items.items(cib.read_records(root))
+    old = configuration_items.items(before)
+    new = configuration_items.items(cib.read_records(root))
     for name in names:
         if name not in new:
             digests.pop(name, None)

@@ -7,6 +7,7 @@ of times and scores, and properties that the cluster sets by itself make no diff
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.cluster_snapshot import INFINITY
 from kvmha.policy.network_links import normalize_address
@@ -18,16 +19,22 @@ from kvmha.tools.pacemaker.cib import records as cib
 from kvmha.tools.pacemaker.cib import values as words
 from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, LEAVING, SNAPSHOT
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-PROPERTIES, RESOURCE_DEFAULTS, OPERATION_DEFAULTS = "properties", "resource-defaults", "operation-defaults"
+PROPERTIES = "properties"
+RESOURCE_DEFAULTS = "resource-defaults"
+OPERATION_DEFAULTS = "operation-defaults"
 
 COROSYNC = "corosync"
-FENCE_DEVICE, RESOURCE, NODE, CONSTRAINT, LEVEL, ALERT, TAG, TEMPLATE = (
-    "fence device", "resource", "node", "constraint", "fencing level", "alert", "tag", "template",
-)  # fmt: skip
+FENCE_DEVICE = "fence device"
+RESOURCE = "resource"
+NODE = "node"
+CONSTRAINT = "constraint"
+LEVEL = "fencing level"
+ALERT = "alert"
+TAG = "tag"
+TEMPLATE = "template"
 
 SET_BY_CLUSTER = ("cluster-infrastructure", "cluster-name", "dc-version", "have-watchdog", "last-lrm-refresh")
 """Properties that the cluster sets by itself."""
@@ -54,14 +61,18 @@ def items(configuration: cib.Cib) -> dict[str, Item]:
     all_items = [
         Item(id=PROPERTIES, kind=PROPERTIES, title="cluster properties", fields=_properties(configuration)),
         Item(
-            id=RESOURCE_DEFAULTS, kind=RESOURCE_DEFAULTS, title="resource defaults",
+            id=RESOURCE_DEFAULTS,
+            kind=RESOURCE_DEFAULTS,
+            title="resource defaults",
             fields=dict(configuration.resource_defaults),
         ),
         Item(
-            id=OPERATION_DEFAULTS, kind=OPERATION_DEFAULTS, title="operation defaults",
+            id=OPERATION_DEFAULTS,
+            kind=OPERATION_DEFAULTS,
+            title="operation defaults",
             fields=dict(configuration.operation_defaults),
         ),
-    ]  # fmt: skip
+    ]
     all_items += [_node_item(node) for node in configuration.nodes]
     all_items += [_resource_item(resource) for resource in (*configuration.templates, *configuration.walk())]
     all_items += [_location_item(each) for each in configuration.locations if not _is_replica_ban(each)]
@@ -72,11 +83,14 @@ def items(configuration: cib.Cib) -> dict[str, Item]:
     all_items += [_alert_item(alert) for alert in configuration.alerts]
     all_items += [
         Item(
-            id=tag.id, kind=TAG, title=f"tag {tag.id}", refers=tag.references,
+            id=tag.id,
+            kind=TAG,
+            title=f"tag {tag.id}",
+            refers=tag.references,
             fields={"members": ",".join(sorted(tag.references))},
         )
         for tag in configuration.tags
-    ]  # fmt: skip
+    ]
     trials = {resource.id for resource in configuration.walk() if TRIAL in resource.meta}
     return {item.id: item for item in all_items if item.id not in trials and not trials & {*item.refers}}
 
@@ -122,14 +136,34 @@ SCORE_FIELDS = ("score", "priority", "resource-stickiness", "migration-threshold
 
 TIMEOUT_FIELDS = ("timeout", "start-delay", "stonith-watchdog-timeout")
 TIME_FIELDS = (
-    "interval", "failure-timeout", "priority-fencing-delay", "stonith-timeout", "cluster-recheck-interval",
-    "dc-deadtime", "cluster-delay", "shutdown-escalation", "transition-delay", "pcmk_delay_base", "pcmk_delay_max",
-)  # fmt: skip
+    "interval",
+    "failure-timeout",
+    "priority-fencing-delay",
+    "stonith-timeout",
+    "cluster-recheck-interval",
+    "dc-deadtime",
+    "cluster-delay",
+    "shutdown-escalation",
+    "transition-delay",
+    "pcmk_delay_base",
+    "pcmk_delay_max",
+)
 BOOLEAN_FIELDS = (
-    "stonith-enabled", "start-failure-is-fatal", "symmetric-cluster", "maintenance-mode", "allow-migrate",
+    "stonith-enabled",
+    "start-failure-is-fatal",
+    "symmetric-cluster",
+    "maintenance-mode",
+    "allow-migrate",
     "interleave",
-    "notify", "promotable", "is-managed", "maintenance", "enabled", "symmetrical", "require-all", "sequential",
-)  # fmt: skip
+    "notify",
+    "promotable",
+    "is-managed",
+    "maintenance",
+    "enabled",
+    "symmetrical",
+    "require-all",
+    "sequential",
+)
 
 
 def _parse_times(text: str) -> dict[str, int | None] | None:
@@ -346,9 +380,12 @@ def _level_item(level: cib.FencingLevel) -> Item:
 
 def _alert_item(alert: cib.Alert) -> Item:
     fields = {
-        "path": alert.path, "description": alert.description, "events": ",".join(alert.events),
-        **_with_prefix("params", alert.params), **_with_prefix("meta", alert.meta),
-    }  # fmt: skip
+        "path": alert.path,
+        "description": alert.description,
+        "events": ",".join(alert.events),
+        **_with_prefix("params", alert.params),
+        **_with_prefix("meta", alert.meta),
+    }
     for recipient in alert.recipients:
         fields[f"{RECIPIENT_PREFIX}{recipient.value}"] = _format_pairs({**recipient.params, **recipient.meta}) or "yes"
     filled_fields = {name: value for name, value in fields.items() if value}

@@ -7,6 +7,7 @@ resource they are changed, kept if changed by hand, and overwritten as every oth
 from __future__ import annotations
 
 import hashlib
+from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.record import plain
@@ -14,7 +15,6 @@ from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import applied_digests, own_properties
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
@@ -71,7 +71,8 @@ def _digest(definition: StoredDefinition) -> str:
 def reword(root: Element, texts: Mapping[str, str]) -> None:
     """Give guests, by resource, definitions that mean the same: no new revisions, and no changes by hand."""
     live = cib.read_records(root)
-    stored, before = cib_definitions.read(root), applied_digests.read(live)
+    stored = cib_definitions.read(root)
+    before = applied_digests.read(live)
     digests = dict(before)
     for resource in filter(None, map(live.resource, texts)):
         old = stored[resource.params["domain"]]
@@ -112,7 +113,8 @@ def write(
     before = cib_definitions.read(root)
     after = dict(before)
     for difference in differences:
-        domain, applied = kept_domain(difference.item), digests.get(difference.item.id, {}).get(FIELD)
+        domain = kept_domain(difference.item)
+        applied = digests.get(difference.item.id, {}).get(FIELD)
         if any(change.field == FIELD and change.wanted for change in difference.fields):
             old = before.get(domain)
             after[domain] = wanted[domain].replace(revision=old.revision + 1 if old is not None else 1)

@@ -10,12 +10,13 @@ Invariant: what was made by hand is changed or removed only if it is named, or b
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import applied_digests, definition_changes, guest_order
 from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, LEVEL, TAG, is_same_value, items
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
 
@@ -28,7 +29,9 @@ if TYPE_CHECKING:
 
 ALL = "all"
 
-MAKE, CHANGE, REMOVE = "make", "change", "remove"
+MAKE = "make"
+CHANGE = "change"
+REMOVE = "remove"
 
 
 class FieldChange(Record):
@@ -85,17 +88,21 @@ class Comparison(Record):
 
 
 def compare(
-    wanted: cib.Cib, live: cib.Cib, overwrite: Collection[str] = (),
+    wanted: cib.Cib,
+    live: cib.Cib,
+    overwrite: Collection[str] = (),
     corosync: tuple[Mapping[str, Item], Mapping[str, Item]] = ({}, {}),
-    definitions: Mapping[str, StoredDefinition] = {}, is_same_parameter: IsSameParameter = lambda *_values: None,
-) -> Comparison:  # fmt: skip
+    definitions: Mapping[str, StoredDefinition] = {},
+    is_same_parameter: IsSameParameter = lambda *_values: None,
+) -> Comparison:
     """Return the differences; ``overwrite`` names items whose changes by hand are overwritten, or is all.
 
     ``corosync`` are the items of the wanted and the live corosync.conf, ``definitions`` those of guests that come from
     files, by domain.
     """
     digests = applied_digests.read(live)
-    wanted_items, live_items = {**corosync[0], **items(wanted)}, {**corosync[1], **items(live)}
+    wanted_items = {**corosync[0], **items(wanted)}
+    live_items = {**corosync[1], **items(live)}
     definition_changes.add_fields(wanted_items, live_items, definitions, live)
     names = _match_ids(wanted_items, live_items)
     for name, live_name in names.items():
@@ -150,9 +157,11 @@ def _compare_existing(
     item: Item, live_item: Item, digests: applied_digests.Digests, *, is_overwritten: bool
 ) -> Difference | None:
     before = digests.get(item.id)
-    fields, kept = [], []
+    fields = []
+    kept = []
     for name in dict.fromkeys((*item.fields, *live_item.fields)):
-        wanted, live = item.fields.get(name), live_item.fields.get(name)
+        wanted = item.fields.get(name)
+        live = live_item.fields.get(name)
         if wanted == live:
             continue
         change = FieldChange(field=name, live=live, wanted=wanted)
@@ -171,7 +180,8 @@ def _compare_existing(
 
 def _is_earlier_after(item: Item) -> bool:
     """Tell whether an item is the field ``after`` as earlier versions wrote it; their ``guest set`` left no digest."""
-    first, then = item.fields.get("first", ""), item.fields.get("then", "")
+    first = item.fields.get("first", "")
+    then = item.fields.get("then", "")
     fields = {"first": first, "then": then, "first-action": "start", "then-action": "start", "kind": "Optional"}
     return item.id == guest_order.order_id(then, first) and item.fields == fields
 
@@ -194,9 +204,12 @@ def _is_as_applied(before: Mapping[str, str] | None, name: str, live: str | None
 
 
 def _compare_undescribed(
-    wanted_items: Mapping[str, Item], live_items: Mapping[str, Item], matched: set[str],
-    digests: applied_digests.Digests, overwrite: Collection[str],
-) -> list[Difference]:  # fmt: skip
+    wanted_items: Mapping[str, Item],
+    live_items: Mapping[str, Item],
+    matched: set[str],
+    digests: applied_digests.Digests,
+    overwrite: Collection[str],
+) -> list[Difference]:
     """Return what is live but not described, with dependent items first."""
     differences = []
     extra = {
@@ -257,9 +270,11 @@ def digests_after(comparison: Comparison, live: cib.Cib, done: Collection[str]) 
 
 def _in_live_words(item: Item, live_item: Item, is_same_parameter: IsSameParameter) -> Item:
     """Return an item with the live spelling of each value that means the same, as that one stays."""
-    fields, agent = dict(item.fields), item.fields.get("agent", "")
+    fields = dict(item.fields)
+    agent = item.fields.get("agent", "")
     for name in dict.fromkeys((*item.fields, *live_item.fields)):
-        wanted, live = item.fields.get(name), live_item.fields.get(name)
+        wanted = item.fields.get(name)
+        live = live_item.fields.get(name)
         if wanted == live:
             continue
         is_parameter = name.startswith("params.") and agent == live_item.fields.get("agent")

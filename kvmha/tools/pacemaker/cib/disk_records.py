@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.policy.disk_places import BLOCK, format_record, parse_record, property_name
 from kvmha.tools.pacemaker.cib import editor, own_properties
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.disk_places import DiskRecord
     from kvmha.tools.pacemaker.cib import Element
@@ -21,7 +22,8 @@ def read(root: Element) -> dict[str, DiskRecord]:
 
 def write(root: Element, key: str, record: DiskRecord) -> None:
     """Write a guest's record as its agent does, with the name for an id."""
-    name, block = property_name(key), editor.find_element(root, BLOCK)
+    name = property_name(key)
+    block = editor.find_element(root, BLOCK)
     if block is None:
         block = root.makeelement("cluster_property_set", {"id": BLOCK})
         editor.find_or_add_section(root, "crm_config").append(block)

@@ -56,9 +56,18 @@ def find_or_add_section(root: Element, tag: str) -> Element:
 
 
 SECTION_ORDER = (
-    "crm_config", "rsc_defaults", "op_defaults", "nodes", "resources", "domains", "constraints", "acls",
-    "fencing-topology", "alerts", "tags",
-)  # fmt: skip
+    "crm_config",
+    "rsc_defaults",
+    "op_defaults",
+    "nodes",
+    "resources",
+    "domains",
+    "constraints",
+    "acls",
+    "fencing-topology",
+    "alerts",
+    "tags",
+)
 """Where new sections go. The schema interleaves them (pacemaker-3.9.rng), and this is the order that is usual."""
 
 
@@ -68,9 +77,11 @@ def unused_id(root: Element, wanted: str) -> str:
     The status section, which the cluster writes, has ids of its own; there a resource is remembered that has gone.
     """
     taken = {element.get("id") for element in find_configuration(root).iter("*")}
-    name, number = wanted, 1
+    name = wanted
+    number = 1
     while name in taken:
-        name, number = f"{wanted}-{number}", number + 1
+        name = f"{wanted}-{number}"
+        number = number + 1
     return name
 
 
@@ -171,7 +182,15 @@ def add_operation(root: Element, primitive: Element, name: str, attributes: dict
 
 
 OPERATION_ATTRIBUTES = (
-    "name", "interval", "timeout", "role", "on-fail", "enabled", "start-delay", "interval-origin", "record-pending",
+    "name",
+    "interval",
+    "timeout",
+    "role",
+    "on-fail",
+    "enabled",
+    "start-delay",
+    "interval-origin",
+    "record-pending",
     "description",
-)  # fmt: skip
+)
 """What an operation says by itself (resources-3.9.rng)."""

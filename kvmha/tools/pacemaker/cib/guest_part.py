@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import copy
+from typing import TYPE_CHECKING
 
 from kvmha.tools.pacemaker.cib import editor, format_tree
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from typing import TYPE_CHECKING
 
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
@@ -10,7 +11,6 @@ from kvmha.tools.pacemaker.cib import editor, merge_alert, stale_history
 from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE
 from kvmha.tools.pacemaker.cib.properties import RENAMED
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -189,7 +189,8 @@ def _change_members(root: Element, old: Element, new: Element) -> None:
 
 def _change_operation(root: Element, old: Element, new: Element, key: str, values: dict[str, str | None]) -> None:
     """Create, change or remove the operation with this key; ``values`` are the fields that differ."""
-    wanted, live = _operations_by_key(new).get(key), _operations_by_key(old).get(key)
+    wanted = _operations_by_key(new).get(key)
+    live = _operations_by_key(old).get(key)
     if live is None and wanted is not None:
         parent = old.find("operations")
         if parent is None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import copy
+from typing import TYPE_CHECKING
 
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.cib.configuration_items import RECIPIENT_PREFIX
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -56,7 +56,8 @@ def _change_recipient(root: Element, old: Element, new: Element, value: str) -> 
 
 def _change_events(old: Element, new: Element) -> None:
     """Select the described events; settings of an event, such as names of attributes, stay."""
-    live, wanted = old.find("select"), new.find("select")
+    live = old.find("select")
+    wanted = new.find("select")
     if wanted is None or live is None:
         if live is not None:
             old.remove(live)
@@ -73,7 +74,8 @@ def _change_events(old: Element, new: Element) -> None:
 
 def changed_alert(live: Alert, wanted: Alert, fields: Iterable[FieldChange]) -> Alert:
     """Return an alert as ``change`` leaves it, as a value."""
-    params, meta = dict(live.params), dict(live.meta)
+    params = dict(live.params)
+    meta = dict(live.meta)
     recipients = {recipient.value: recipient for recipient in live.recipients}
     described = {recipient.value: recipient for recipient in wanted.recipients}
     own = {}
@@ -96,7 +98,8 @@ def changed_alert(live: Alert, wanted: Alert, fields: Iterable[FieldChange]) -> 
 
 
 def _free_id(name: str, taken: set[str]) -> str:
-    number, candidate = 0, name
+    number = 0
+    candidate = name
     while candidate in taken:
         number += 1
         candidate = f"{name}-{number}"

@@ -87,7 +87,8 @@ def hide_pending_stops(root: Element, resource: str, along: Iterable[str]) -> No
     and has no other for it. ``along`` are those that migrate with this one.
     """
     for name in (resource, *along):
-        element, block_id = find_element(root, name), f"{name}{HIDDEN_STOP_MARK}{resource}"
+        element = find_element(root, name)
+        block_id = f"{name}{HIDDEN_STOP_MARK}{resource}"
         stop = element.find("operations/op[@name='stop']") if element is not None else None
         if stop is not None and stop.get("record-pending") is None and find_element(root, block_id) is None:
             block = root.makeelement("meta_attributes", {"id": block_id})
@@ -238,7 +239,8 @@ def remove(root: Element, resource: str) -> None:
                 _apply_settings(root, resource, MigrationSettings(allow_migrate=allow, on_fail=on_fail))
 
 
-SETTINGS_MARK, SETTINGS_SEPARATOR = "-was-", "-and-"
+SETTINGS_MARK = "-was-"
+SETTINGS_SEPARATOR = "-and-"
 
 
 def _current_settings(root: Element, resource: str) -> MigrationSettings:

@@ -32,12 +32,16 @@ def keep(root: Element, before: Mapping[str, StoredDefinition], after: Mapping[s
         return
     for name in sorted(before.keys() | after.keys()):
         old, new = (definitions[name].xml if name in definitions else "" for definitions in (before, after))
-        for disk in list(disks.values()) if new != old else ():
-            was_named, is_kept = is_named(disk, old), is_named(disk, new)
-            if disk.state == DELETING and is_kept and not was_named:
-                raise UserError(f"{name}: {disk.source} is being deleted", advise("kvmha pool prune", "finishes that"))
-            if disk.state != DELETING and (was_named or is_kept):
-                uuid = (was_named and disk.guest_uuid) or parse_identity((new or old).encode()).uuid
-                disks[disk.name] = disk.replace(guest_uuid=uuid, unused_since=0.0 if is_kept else disk.unused_since)
-                if disks[disk.name] != disk:
-                    pool_disks.write(root, disks[disk.name])
+        if new != old:
+            for disk in list(disks.values()):
+                was_named = is_named(disk, old)
+                is_kept = is_named(disk, new)
+                if disk.state == DELETING and is_kept and not was_named:
+                    raise UserError(
+                        f"{name}: {disk.source} is being deleted", advise("kvmha pool prune", "finishes that")
+                    )
+                if disk.state != DELETING and (was_named or is_kept):
+                    uuid = (was_named and disk.guest_uuid) or parse_identity((new or old).encode()).uuid
+                    disks[disk.name] = disk.replace(guest_uuid=uuid, unused_since=0.0 if is_kept else disk.unused_since)
+                    if disks[disk.name] != disk:
+                        pool_disks.write(root, disks[disk.name])

@@ -6,11 +6,11 @@ They give a score to all other nodes. A negative one would keep the guest stoppe
 from __future__ import annotations
 
 import re
+from typing import TYPE_CHECKING
 
 from kvmha.policy.cut_networks import SCORE
 from kvmha.tools.pacemaker.cib import editor
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
@@ -28,7 +28,8 @@ def write(root: Element, avoided: Mapping[str, tuple[str, ...]], *, untouched: C
     wanted = {guest: nodes for guest, nodes in avoided.items() if nodes and guest not in left_out}
     for location in root.findall("configuration/constraints/rsc_location"):
         if location.get("id", "").startswith(PREFIX) and location.get("rsc") not in untouched:
-            guest, nodes = location.get("rsc", ""), tuple(each.get("value", "") for each in location.iter("expression"))
+            guest = location.get("rsc", "")
+            nodes = tuple(each.get("value", "") for each in location.iter("expression"))
             if wanted.get(guest) == nodes:
                 del wanted[guest]
             else:

@@ -22,8 +22,9 @@ is not a failure (unpack_rsc_op in Pacemaker's lib/pengine/unpack.c).
 PROBE_ANSWERS = (0, 7, 8, 190, 191)
 """What a probe may answer: running, not running, promoted, and the same with reduced redundancy."""
 
-RUNNING, DEGRADED = (0, 8), (190, 191)
-"""What a recurring monitor answers for what runs, or is promoted: well, and with a remark."""
+# What a recurring monitor answers for what runs, or is promoted: well, and with a remark.
+RUNNING = (0, 8)
+DEGRADED = (190, 191)
 
 
 class OperationResult(Record):
@@ -139,7 +140,8 @@ def _has_recovered(op: Element, resource: Element) -> bool:
     """
     if _integer(op.get("rc-code", "0")) not in DEGRADED:
         return False
-    at, call = _integer(op.get("last-rc-change", "0")), _integer(op.get("call-id", "0"))
+    at = _integer(op.get("last-rc-change", "0"))
+    call = _integer(op.get("call-id", "0"))
     for result in resource:
         is_same_monitor = result.get("id") == op.get("operation_key")
         is_newer = (_integer(result.get("call-id", "0")), _integer(result.get("last-rc-change", "0"))) > (call, at)

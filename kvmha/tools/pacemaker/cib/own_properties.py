@@ -55,8 +55,9 @@ def put_back(root: Element, lost: Mapping[str, Mapping[str, str]]) -> None:
         # A block with a property of its own name is one record.
         if block not in newer:
             write(root, block, {**values, **newer})
-            for pair in editor.require_element(root, block) if block in AGENT_BLOCKS else ():
-                pair.set("id", pair.get("name", ""))
+            if block in AGENT_BLOCKS:
+                for pair in editor.require_element(root, block):
+                    pair.set("id", pair.get("name", ""))
 
 
 def read_notes(live: cib.Cib, block: str, node: str) -> set[str]:
@@ -68,7 +69,8 @@ def change_notes(
     root: Element, block: str, node: str, *, added: Collection[str] = (), done: Collection[str] = ()
 ) -> None:
     """Change the words that a block has for a node."""
-    element, name = editor.find_element(root, block), f"{block}-{node}"
+    element = editor.find_element(root, block)
+    name = f"{block}-{node}"
     values = {pair.get("name", ""): pair.get("value", "") for pair in (() if element is None else element)}
     values[name] = " ".join(sorted({*values.get(name, "").split(), *added} - {*done}))
     write(root, block, {key: text for key, text in values.items() if text})
@@ -77,17 +79,19 @@ def change_notes(
 def remove(root: Element, block: str, name: str) -> None:
     """Remove one property of a block, if it is there."""
     element = editor.find_element(root, block)
-    for pair in list(element) if element is not None else ():
-        if pair.get("name") == name:
-            editor.remove(pair)
+    if element is not None:
+        for pair in list(element):
+            if pair.get("name") == name:
+                editor.remove(pair)
 
 
 def rename(root: Element, block: str, old: str, new: str) -> None:
     """Give a property another name, if it is there; one of the new name goes in any case."""
     remove(root, block, new)
     element = editor.find_element(root, block)
-    for pair in element if element is not None else ():
-        if pair.get("name") == old:
-            # Agents find theirs by an id that is its name.
-            pair.set("id", editor.unused_id(root, pair.get("id", "").removesuffix(old) + new))
-            pair.set("name", new)
+    if element is not None:
+        for pair in element:
+            if pair.get("name") == old:
+                # Agents find theirs by an id that is its name.
+                pair.set("id", editor.unused_id(root, pair.get("id", "").removesuffix(old) + new))
+                pair.set("name", new)

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Element
 
-BLOCK, PREFIX = "kvmha-disks", "kvmha-disk-"
+BLOCK = "kvmha-disks"
+PREFIX = "kvmha-disk-"
 
 DELETED_MINOR = "kvmha-deleted-minor-1"
 """The block, and its one property, with the highest number of a DRBD device that a deleted disk has had."""

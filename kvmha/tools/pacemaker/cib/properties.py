@@ -15,7 +15,7 @@ RENAMED = {
     "fencing-watchdog-timeout": "stonith-watchdog-timeout",
     "fencing-max-attempts": "stonith-max-attempts",
     "fencing-reaction": "fence-reaction",
-}  # fmt: skip
+}
 """By their newer name, the names that every release takes (cluster_options in Pacemaker's lib/common/options.c)."""
 
 RENAMED_SINCE = (3, 0, 2)

@@ -8,7 +8,7 @@ from kvmha.tools.pacemaker.cib import history_marks
 from kvmha.tools.pacemaker.cib.editor import find_configuration, read_attributes
 from kvmha.tools.pacemaker.cib.fence_delay import BLOCK_SUFFIX
 from kvmha.tools.pacemaker.cib.properties import effective_properties
-from kvmha.tools.pacemaker.cib.records import (  # fmt: skip
+from kvmha.tools.pacemaker.cib.records import (
     Alert,
     Cib,
     Colocation,
@@ -42,9 +42,16 @@ RESOURCES = ("primitive", "template", "group", "clone", "master", "bundle")
 CONSTRAINTS = ("rsc_location", "rsc_colocation", "rsc_order", "rsc_ticket")
 EXPRESSIONS = ("expression", "date_expression", "rsc_expression", "op_expression")
 SECTIONS = (
-    "crm_config", "rsc_defaults", "op_defaults", "nodes", "resources", "constraints", "fencing-topology", "alerts",
+    "crm_config",
+    "rsc_defaults",
+    "op_defaults",
+    "nodes",
+    "resources",
+    "constraints",
+    "fencing-topology",
+    "alerts",
     "tags",
-)  # fmt: skip
+)
 OWN_BLOCKS = "kvmha-"
 """How the ids of the blocks begin that only kvmha reads (own_properties): they are not properties of the cluster,
 and one of them holds the guests' passwords."""
@@ -60,7 +67,8 @@ class Reader:
     """Reads each element once; ``text_of`` turns one back into text."""
 
     def __init__(self, root: Element, text_of: Callable[[Element], str]) -> None:
-        self.root, self.text_of = root, text_of
+        self.root = root
+        self.text_of = text_of
         self.ids: dict[str, Element] = {}
         for element in find_configuration(root).iter("*"):
             self.ids.setdefault(element.get("id", ""), element)
@@ -190,7 +198,9 @@ class Reader:
         kind = "clone" if element.tag == "master" else element.tag
         name = element.get("id", "")
         own = {field: self._option_sets(element, tag) for tag, field in BLOCKS.items()}
-        children, operations, container = [], [], {}
+        children = []
+        operations = []
+        container = {}
         for child in self.children(element, (*RESOURCES, "operations", *CONTAINERS, "network", "storage", *BLOCKS)):
             if child.tag in RESOURCES:
                 children.append(self.resource(child, name))

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.cib.guest_order import order_id
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
 
-SUBJECTS, OBJECTS = ("rsc", "first"), ("with-rsc", "then")
-"""The attributes of a constraint whose resource stands at the start of its usual id, and at the end."""
+# The attributes of a constraint whose resource stands at the start of its usual id, and at the end.
+SUBJECTS = ("rsc", "first")
+OBJECTS = ("with-rsc", "then")
 
 REFERENCES = ("resource_ref", "obj_ref")
 

@@ -6,10 +6,11 @@ ahead by its own clock, and none moves it back: the coordinator, whose clock cou
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker.cib import editor, move_constraint
 from kvmha.tools.pacemaker.crm_mon import parse_time
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 

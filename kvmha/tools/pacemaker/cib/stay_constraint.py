@@ -5,10 +5,11 @@ Its score ties with that of any wish for another node, and in a tie Pacemaker le
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker.cib import editor, move_constraint
 from kvmha.tools.pacemaker.cib.move_constraint import STAY_PREFIX
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
 

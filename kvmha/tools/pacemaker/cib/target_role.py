@@ -8,7 +8,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Cib, Element, Resource
 
-NAME, STOPPED, STARTED = "target-role", "Stopped", "Started"
+NAME = "target-role"
+STOPPED = "Stopped"
+STARTED = "Started"
 
 
 def is_stopped(live: Cib, resource: Resource) -> bool:

@@ -5,11 +5,12 @@ Neither keeps a guest from another node, so the guests of a node that dies meanw
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.cib.values import is_true
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
 
@@ -21,7 +22,8 @@ STANDBY_MARK = "kvmha-ups-standby"
 COLD_PREFIX = "kvmha-cold-"
 """What the id of a guest's block of meta attributes begins with; its score makes it count before the guest's own."""
 
-OWNER, SINCE = "kvmha-drained-node", "kvmha-drained-since"
+OWNER = "kvmha-drained-node"
+SINCE = "kvmha-drained-since"
 
 
 class ColdMove(Record):
@@ -57,7 +59,8 @@ def move_cold(root: Element, guests: Collection[str], node: str, *, now: float) 
     """Have Pacemaker stop these guests when they leave a node, and start them on another."""
     blocks = _find_blocks(root)
     for guest in guests:
-        resource, name = editor.find_element(root, guest), COLD_PREFIX + guest
+        resource = editor.find_element(root, guest)
+        name = COLD_PREFIX + guest
         # The end of a move sets every allow-migrate that a guest has.
         if resource is None or (guest in blocks and _read_pairs(blocks[guest]).get("allow-migrate") == "false"):
             continue

@@ -13,7 +13,8 @@ def current_role_name(word: str) -> str:
     return ROLES.get(word, word)
 
 
-TRUE, FALSE = ("true", "on", "yes", "y", "1"), ("false", "off", "no", "n", "0")
+TRUE = ("true", "on", "yes", "y", "1")
+FALSE = ("false", "off", "no", "n", "0")
 
 
 def is_true(word: str, default: bool = False) -> bool:
@@ -43,7 +44,8 @@ def parse_timeout_ms(text: str) -> int | None:
     match = _TIME.match(text)
     if match is None:
         return None
-    number, unit = int(match[1]), match[2].lower()
+    number = int(match[1])
+    unit = match[2].lower()
     return number // 1000 if unit == "us" else number * UNITS[unit]
 
 

@@ -152,7 +152,8 @@ def transition(
         cib = _inject(host, cib, injected, folder=folder, timeout=timeout)
     if cib.count("<primitive ") >= MANY_RESOURCES and (quick := _plan_and_play(host, cib, folder, timeout)):
         return quick
-    graph, after = f"{folder}/{GRAPH}", f"{folder}/{AFTER}"
+    graph = f"{folder}/{GRAPH}"
+    after = f"{folder}/{AFTER}"
     argv = (*ARGV, "--save-graph", graph, "--save-output", after)
     began = host.now()
     done = _run_scheduler(host, argv, cib, timeout=timeout, env=_draft_environment(folder), ok=(0, INCOMPLETE))
@@ -194,7 +195,8 @@ def _plan_and_play(host: Host, cib: str, folder: str, timeout: float) -> Transit
     host.write(f"{folder}/{AFTER}", after)
     status = second.text[second.text.find("<cluster_status>") : second.text.find("</cluster_status>")]
     revised = f"<revised_{status[1:]}</revised_cluster_status>{RESULT_END}"
-    text, took_s = first.text.replace(RESULT_END, revised), first.took_s + second.took_s
+    text = first.text.replace(RESULT_END, revised)
+    took_s = first.took_s + second.took_s
     return first.replace(graph=actions, text=text, took_s=took_s, is_last=not second.changes)
 
 
@@ -205,15 +207,18 @@ INCOMPLETE = 1
 """The exit code where a plan could not be carried out to its end, such as a stop on a node that cannot be fenced; the
 rest of it was, and is in the result (CRM_EX_ERROR)."""
 
-RESULT_END, STATUS = "</pacemaker-result>", "<cluster_status"
-"""The second is in every result of a CIB that was read. Of a version that it does not know Pacemaker 3 says only "Error
-occurred", and ends as after a plan that was not carried out to its end."""
+# The second is in every result of a CIB that was read. Of a version that it does not know Pacemaker 3 says only "Error
+# occurred", and ends as after a plan that was not carried out to its end.
+RESULT_END = "</pacemaker-result>"
+STATUS = "<cluster_status"
 
 REFUSED_CODES = (65, 78, -6)
 """The exit codes for a CIB that matches no schema, of its own version or of a later one that it could be upgraded to
 (CRM_EX_DATAERR, CRM_EX_CONFIG), and the signal by which it gives up on one that is not as it assumes (an assertion)."""
 
-GRAPH, AFTER, INJECTED = "graph.xml", "after.xml", "injected.xml"
+GRAPH = "graph.xml"
+AFTER = "after.xml"
+INJECTED = "injected.xml"
 GRAPH_LIMIT = 512 * 1024 * 1024
 
 
@@ -271,9 +276,11 @@ def parse_graph(xml: str) -> tuple[PlannedAction, ...]:
 
 def _action(element: Element, after: tuple[int, ...]) -> PlannedAction:
     # The key is RESOURCE_OPERATION_INTERVAL, and all three may have underscores but the last.
-    key, operation = element.get("operation_key", ""), element.get("operation", "")
+    key = element.get("operation_key", "")
+    operation = element.get("operation", "")
     rest, _, interval = key.rpartition("_")
-    primitive, attributes = element.find("primitive"), element.find("attributes")
+    primitive = element.find("primitive")
+    attributes = element.find("attributes")
     if primitive is not None:
         # The instance of a clone is named by its long id.
         resource = primitive.get("long-id", "") or primitive.get("id", "")
@@ -301,7 +308,8 @@ def parse(xml: str, *, is_played: bool = True) -> Transition | None:
     except ElementTree.ParseError:
         return None
     # What it logs at the same time may leave several results in one document; the first is that of the simulation.
-    actions, transition = root.find("actions"), root.find("transition")
+    actions = root.find("actions")
+    transition = root.find("transition")
     if transition is None and (is_played or STATUS not in xml):
         return None
     transition = ElementTree.Element("transition") if transition is None else transition
@@ -323,7 +331,8 @@ def parse(xml: str, *, is_played: bool = True) -> Transition | None:
 def _without_status(xml: str) -> str:
     """Leave out how the cluster is before and after, of a large one nearly all of it, for whoever reads the rest."""
     for part in ("cluster_status", "revised_cluster_status"):
-        start, end = xml.find(f"<{part}>"), xml.find(f"</{part}>")
+        start = xml.find(f"<{part}>")
+        end = xml.find(f"</{part}>")
         if 0 <= start < end:
             xml = xml[:start] + xml[end + len(part) + 3 :]
     return xml
@@ -343,9 +352,12 @@ def _is_only_listed(element: Element) -> bool:
 
 def _change(element: Element) -> PlannedChange:
     if element.tag == "node_action":
-        action, subject, source = element.get("task", ""), element.get("node", ""), ""
+        action = element.get("task", "")
+        subject = element.get("node", "")
+        source = ""
     else:
-        action, subject = element.get("action", ""), element.get("resource", "")
+        action = element.get("action", "")
+        subject = element.get("resource", "")
         source = element.get("source", element.get("node", ""))
     return PlannedChange(
         action=action,

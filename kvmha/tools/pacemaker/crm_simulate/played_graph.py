@@ -30,8 +30,10 @@ def play(text: str, graph: str, *, now: float) -> str | None:
     if actions is None or root.find("status/node_state[@remote_node]") is not None:
         return None
     for action in actions:
-        operation, history = action.get("operation"), histories.get(action.get("on_node"))
-        values, primitive = next((each.attrib for each in action.iter("attributes")), {}), action.find("primitive")
+        operation = action.get("operation")
+        history = histories.get(action.get("on_node"))
+        values = next((each.attrib for each in action.iter("attributes")), {})
+        primitive = action.find("primitive")
         if action.tag == "pseudo_event" or operation in ("notify", "cancel"):
             continue
         if history is None:
@@ -77,19 +79,31 @@ class _History:
         self._resources.clear()
 
     def record(self, primitive: Element, action: Mapping[str, str], values: Mapping[str, str], now: float) -> None:
-        resource, operation = self._resource(primitive), action["operation"]
-        interval, code = action["operation_key"].rpartition("_")[2], values.get("CRM_meta_op_target_rc", "0")
-        key, transition = f"{resource.get('id')}_{operation}_{interval}", f"{action.get('id')}:-1:{code}:{CONTROLLER}"
+        resource = self._resource(primitive)
+        operation = action["operation"]
+        interval = action["operation_key"].rpartition("_")[2]
+        code = values.get("CRM_meta_op_target_rc", "0")
+        key = f"{resource.get('id')}_{operation}_{interval}"
+        transition = f"{action.get('id')}:-1:{code}:{CONTROLLER}"
         entry_id = f"{resource.get('id')}_last_0" if interval == "0" else key
         call = max((int(entry.get("call-id", "0")) for entry in resource), default=0) + 1
         resource[:] = [entry for entry in resource if entry.get("id") != entry_id]
         entry = SubElement(resource, "lrm_rsc_op", id=entry_id, operation_key=key, operation=operation)
-        entry.attrib.update({
-            "crm_feature_set": values.get("crm_feature_set", ""), "transition-key": transition,
-            "transition-magic": f"0:{code};{transition}", "call-id": str(call), "rc-code": code, "op-status": "0",
-            "interval": interval, "last-rc-change": str(int(now)), "exec-time": "0", "queue-time": "0",
-            "op-digest": _digest(values, is_recurring=interval != "0"),
-        })  # fmt: skip
+        entry.attrib.update(
+            {
+                "crm_feature_set": values.get("crm_feature_set", ""),
+                "transition-key": transition,
+                "transition-magic": f"0:{code};{transition}",
+                "call-id": str(call),
+                "rc-code": code,
+                "op-status": "0",
+                "interval": interval,
+                "last-rc-change": str(int(now)),
+                "exec-time": "0",
+                "queue-time": "0",
+                "op-digest": _digest(values, is_recurring=interval != "0"),
+            }
+        )
         for name in ("migrate_source", "migrate_target"):
             if f"CRM_meta_{name}" in values:
                 entry.set(name, values[f"CRM_meta_{name}"])

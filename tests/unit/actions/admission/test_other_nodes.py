@@ -30,7 +30,8 @@ class OtherLibvirt:
 
     def __init__(self, modules=("guest_definitions.py",), images=("web1.qcow2",)):
         self.folders = {other_nodes.DEFINITIONS_MODULE[0]: modules, "/srv": images}
-        self.is_silent, self.lacks_machine = False, ""
+        self.is_silent = False
+        self.lacks_machine = ""
 
     def read_folder(self, path):
         if self.is_silent:

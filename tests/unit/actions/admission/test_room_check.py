@@ -79,7 +79,8 @@ def test_a_new_guest_that_fits_nowhere_is_refused(judged):
 
 
 def test_where_nothing_is_known_of_sizes_nothing_is_refused(judged):
-    before, after = snapshot(*HALF_FULL, memory=None), snapshot(*HALF_FULL, guest("web3"), memory=None)
+    before = snapshot(*HALF_FULL, memory=None)
+    after = snapshot(*HALF_FULL, guest("web3"), memory=None)
     assert judged(before, after)[0] == ()
 
 

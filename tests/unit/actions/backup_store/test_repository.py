@@ -70,7 +70,8 @@ def test_each_file_that_is_missing_is_named():
 
 
 def test_of_two_nodes_that_need_a_repository_one_makes_it(monkeypatch):
-    host, made = Cluster(), []
+    host = Cluster()
+    made = []
     host.wall_clock = lambda: 5000.0 + host.now()
 
     def snapshots():

@@ -107,7 +107,8 @@ def test_a_step_passes_its_own_command_and_releases_only_its_own_claim(host):
 
 @pytest.mark.usefixtures("host")
 def test_any_name_comes_back_from_the_cluster():
-    host, name = OneAttribute(), 'a"b\'c\\d\\\\"<&>ü\n'
+    host = OneAttribute()
+    name = 'a"b\'c\\d\\\\"<&>ü\n'
     with operate(host, "verb", name):
         assert not set(host.value) & set('"<&>\n')
         assert [claim.guests for claim in claims.query(NodeAccess(host, "other"))] == [(name,)] * 2, "file and cluster"

@@ -7,7 +7,8 @@ import pytest
 from kvmha.actions.command_frame.guest_watch import RunWatch
 from kvmha.tools.pacemaker import cib
 
-STOPPED, RUNNING = ("n1", "stop", 0, 9, 0), ("n1", "start", 0, 9, 0)
+STOPPED = ("n1", "stop", 0, 9, 0)
+RUNNING = ("n1", "start", 0, 9, 0)
 
 
 def history(*results):

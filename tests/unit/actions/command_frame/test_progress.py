@@ -7,7 +7,8 @@ from tests.fakes import FakeHost
 
 
 def test_the_time_left_is_told_from_the_first_percent_on():
-    host, lines = FakeHost(), []
+    host = FakeHost()
+    lines = []
     progress = Progress(host, lines.append, "reading", 4 << 20)
     for seconds, done in ((1, 512), (9, 4096), (30, 2 << 20)):
         host.sleep(seconds)
@@ -16,7 +17,8 @@ def test_the_time_left_is_told_from_the_first_percent_on():
 
 
 def test_what_an_earlier_run_has_done_tells_nothing_of_the_rate():
-    host, lines = FakeHost(), []
+    host = FakeHost()
+    lines = []
     progress = Progress(host, lines.append, "copying")
     progress.skip(2 << 20)
     host.sleep(10)
@@ -26,7 +28,8 @@ def test_what_an_earlier_run_has_done_tells_nothing_of_the_rate():
 
 def test_a_terminal_has_a_bar_that_goes_at_the_end(capsys, monkeypatch):
     monkeypatch.setattr("sys.stderr.isatty", lambda: True)
-    host, lines = FakeHost(), []
+    host = FakeHost()
+    lines = []
     progress = Progress(host, lines.append, "copying", 4 << 20)
     host.sleep(10)
     progress.update(1 << 20)

@@ -17,7 +17,8 @@ WEB1 = GuestIdentity(name="web1", uuid="5a1c")
 def test_a_view_is_called_frozen_only_if_file_systems_were(frozen, thawed, expected):
     libvirt = SimpleNamespace(freeze=lambda _guest: frozen, thaw=lambda _guest: thawed)
     host = FakeHost()
-    host.start, host.end = lambda *_argv, log: 7, lambda _pid: None
+    host.start = lambda *_argv, log: 7
+    host.end = lambda _pid: None
     guest = FrozenGuest(host, libvirt, WEB1, "qemu:///system")
     with guest:
         pass
@@ -28,7 +29,8 @@ def test_a_view_is_called_frozen_only_if_file_systems_were(frozen, thawed, expec
 def test_file_systems_are_not_held_just_before_the_timer_thaws_them(frozen, took_s, expected):
     host = FakeHost()
     libvirt = SimpleNamespace(freeze=lambda _guest: host.sleep(took_s) or frozen, thaw=lambda _guest: frozen)
-    host.start, host.end = lambda *_argv, log: 7, lambda _pid: None
+    host.start = lambda *_argv, log: 7
+    host.end = lambda _pid: None
     guest = FrozenGuest(host, libvirt, WEB1, "qemu:///system")
     with guest:
         assert guest.is_held == expected

@@ -23,8 +23,13 @@ class ThinNode(FakeDrbd):
 
     def __init__(self, role, peer_role):
         super().__init__(FakeHost())
-        self.host.run, self.host.files["/proc/drbd"], self.role, self.peer_role = self.run, b"", role, peer_role
-        self.tags, self.used, self.meanwhile = {"vg/r0": []}, "10", lambda: None
+        self.host.run = self.run
+        self.host.files["/proc/drbd"] = b""
+        self.role = role
+        self.peer_role = peer_role
+        self.tags = {"vg/r0": []}
+        self.used = "10"
+        self.meanwhile = lambda: None
         self.count(writes=7)
 
     def count(self, writes, in_flight=0):

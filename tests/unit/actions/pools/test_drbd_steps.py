@@ -112,12 +112,14 @@ def test_a_disk_that_is_being_made_stops_after_its_guest(guest, waits_for):
 
 @pytest.mark.parametrize(("is_online", "scored_after_s", "waits_s"), [(True, 10, 10), (True, 900, 30), (False, 900, 0)])
 def test_a_new_disk_waits_for_a_while_until_its_peer_could_take_over(monkeypatch, is_online, scored_after_s, waits_s):
-    host, query = WritableCib(), crm_mon.query_again
+    host = WritableCib()
+    query = crm_mon.query_again
     host.set_status({drbd_device_id(X.name): "n1"}, {"n2": ONLINE if is_online else OFFLINE})
     began = host.now()
 
     def query_with_scores(*args, **more):
-        status, score = query(*args, **more), {"drbd-promotion-score-x-vda": "10000"}
+        status = query(*args, **more)
+        score = {"drbd-promotion-score-x-vda": "10000"}
         scored = ("n1", "n2") if host.now() - began >= scored_after_s else ("n1",)
         return status.replace(nodes=tuple(n.replace(attributes=score) if n.name in scored else n for n in status.nodes))
 

@@ -82,7 +82,8 @@ def test_a_pool_that_cannot_give_a_disk_two_equal_replicas_is_refused(state, mes
 @pytest.mark.parametrize("state", [{"is_online": False}, {"is_standby": True}])
 def test_a_pair_goes_on_without_a_node_that_is_off_or_drained_unless_it_lacks_a_safeguard(state):
     storage(lvs=(255, "", "no route to host"), **state).refuse_unready()
-    unfenced, with_quorum = storage(**state), storage(**state)
+    unfenced = storage(**state)
+    with_quorum = storage(**state)
     unfenced.described = DESCRIBED.replace(replication=DESCRIBED.replication.replace(fencing="dont-care"))
     with_quorum.pool = with_quorum.pool.replace(diskless=("n3",))
     for pool in (unfenced, with_quorum):
@@ -99,7 +100,8 @@ def test_a_node_that_is_not_seen_is_not_off_without_quorum_and_fencing(doubt):
 
 
 def test_a_new_disk_gets_what_neither_a_record_nor_a_file_of_a_node_has():
-    pool, live = storage(), cib.parse(EMPTY)
+    pool = storage()
+    live = cib.parse(EMPTY)
     assert pool.query_names() >= {"db", "x-vda", "fast"}
     new = pool.locate(DISK.replace(name="new"), [DISK], live)
     assert (new.source, new.port, new.nodes) == ("/dev/drbd102", 7802, ("n1", "n2"))

@@ -24,7 +24,9 @@ from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
 from tests.fakes import FakeHost
 
-NAS, FAST, CEPH = Pool(name="nas", folder="/nas"), Pool(name="fast", drbd="vg0/pool"), Pool(name="ceph", rbd="vms")
+NAS = Pool(name="nas", folder="/nas")
+FAST = Pool(name="fast", drbd="vg0/pool")
+CEPH = Pool(name="ceph", rbd="vms")
 DISK = PoolDisk(
     name="web1-vda", id="1", pool="nas", kind="folder", size=1400, guest="web1", target="vda", source="/nas/a",
     state=READY,
@@ -43,7 +45,8 @@ class Node(FakeHost):
         super().__init__()
         root = cib.parse_tree("<cib><configuration><crm_config/></configuration></cib>")
         pool_disks.write(root, DISK)
-        self.live, self.files[DISK.source] = cib.read_records(root), b""
+        self.live = cib.read_records(root)
+        self.files[DISK.source] = b""
         self.fill(310)
 
     def wall_clock(self):
@@ -74,7 +77,8 @@ def test_a_week_of_samples_gives_the_days_left_to_the_status_and_the_metrics():
         node.fill(310 + hour // 24 * 7)
         points = node.measure(NAS)
     assert points == {"nas": ("well", "nas: 36 % used, full in 91 days; measured just now")}
-    samples, node.ran = Samples(), []
+    samples = Samples()
+    node.ran = []
     add_pools(node.status(NAS), samples, now=node.wall_clock() + 60)
     values = dict(line.split('{pool="nas"} ') for line in render(samples).splitlines() if line[0] != "#")
     assert {name.removeprefix("kvmha_pool_"): float(value) for name, value in values.items()} == {

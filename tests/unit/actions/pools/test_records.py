@@ -32,7 +32,8 @@ def read(text):
 
 
 def test_records_are_written_and_removed_one_by_one():
-    root, other = cib.load(EMPTY).copy_tree(), DISK.replace(name="db-vda", state=pools.MAKING, work="add")
+    root = cib.load(EMPTY).copy_tree()
+    other = DISK.replace(name="db-vda", state=pools.MAKING, work="add")
     for disk in (DISK.replace(size=1), other, DISK):
         pool_disks.write(root, disk)
     assert pool_disks.read(cib.read_records(root)) == {"web1-vda": DISK, "db-vda": other}

@@ -9,7 +9,9 @@ from kvmha.tools import drbd, ssh
 from kvmha.tools.pacemaker import promotion_constraints
 from tests.fakes import FakeHost
 
-COMMON, ONE, OTHER = "66389A5C7B517562", "16BD152E83A22EB8", "B09805DDEAE622E4"
+COMMON = "66389A5C7B517562"
+ONE = "16BD152E83A22EB8"
+OTHER = "B09805DDEAE622E4"
 CONNECT = ("drbdadm", "connect", "r1")
 DISCARD = ("drbdadm", "connect", "--discard-my-data", "r1")
 WHOLE = ("drbdadm", "invalidate", "r1")
@@ -31,8 +33,13 @@ class Node(FakeHost):
 
     def __init__(self) -> None:
         super().__init__()
-        self.role, self.disk, self.connection, self.peer_role = "Secondary", "UpToDate", "Connected", "Secondary"
-        self.peer_disk, self.replication, self.out_of_sync = "UpToDate", "Established", 0
+        self.role = "Secondary"
+        self.disk = "UpToDate"
+        self.connection = "Connected"
+        self.peer_role = "Secondary"
+        self.peer_disk = "UpToDate"
+        self.replication = "Established"
+        self.out_of_sync = 0
         self.generation = f"{COMMON}:{'0' * 16}"
         self.is_up = True
         self.files["/proc/drbd"] = b"version: 8.4.11\n"
@@ -63,8 +70,12 @@ class Node(FakeHost):
 
     def parts(self) -> None:
         """Let both sides be written without each other."""
-        self.connection, self.replication, self.peer_role = "StandAlone", "Off", "Unknown"
-        self.generation, self.out_of_sync, self.peer_disk = f"{ONE}:{COMMON}", 7168, "Outdated"
+        self.connection = "StandAlone"
+        self.replication = "Off"
+        self.peer_role = "Unknown"
+        self.generation = f"{ONE}:{COMMON}"
+        self.out_of_sync = 7168
+        self.peer_disk = "Outdated"
         self.files["/var/lib/kvmha/drbd/r1"] = b"node x Secondary 540.0 0\npeer n2 parted Primary 540.0 540.0\n"
         self.commands[ASK] = lambda: (1, json.dumps({"resources": [{"side": self.other}]}), "")
 
@@ -74,13 +85,12 @@ class Node(FakeHost):
     }  # fmt: skip
 
     def meets(self) -> str:
-        self.connection, self.replication, self.peer_role, self.peer_disk = (
-            "Connected",
-            "SyncTarget",
-            "Primary",
-            "UpToDate",
-        )
-        self.disk, self.out_of_sync = "Inconsistent", 20480
+        self.connection = "Connected"
+        self.replication = "SyncTarget"
+        self.peer_role = "Primary"
+        self.peer_disk = "UpToDate"
+        self.disk = "Inconsistent"
+        self.out_of_sync = 20480
         for second in range(1, 5):
             self.after(second, lambda: setattr(self, "out_of_sync", max(self.out_of_sync - 5120, 0)))
         self.after(5.0, lambda: self.__dict__.update(disk="UpToDate", replication="Established"))
@@ -92,5 +102,8 @@ def run(host: FakeHost, *words: str) -> int:
 
 
 def alone(host: Node) -> None:
-    host.connection, host.replication, host.peer_role, host.out_of_sync = "Connecting", "Off", "Unknown", 512
+    host.connection = "Connecting"
+    host.replication = "Off"
+    host.peer_role = "Unknown"
+    host.out_of_sync = 512
     host.files["/var/lib/kvmha/drbd/r1"] = b"node x Secondary 500.0 0\npeer n2 ahead Primary 540.0 530.0\n"

@@ -60,7 +60,8 @@ def test_where_drbd_takes_the_side_that_is_given_up_for_the_newer_one_the_disk_i
     """As n2 began no new generation when it lost its peer, and was written on."""
     host.parts()
     host.other = {**host.other, "current": [COMMON], "base": ["343DA325C5F29A78"], "went_on": True}
-    host.commands[WHOLE], host.commands[DISCARD] = "", host.meets
+    host.commands[WHOLE] = ""
+    host.commands[DISCARD] = host.meets
     again = "kvmha drbd heal r1 --discard n1 --here --confirm r1 --whole"
     host.commands[ssh.argv("n2", *again.split(), "--json")] = DONE
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1") == 0
@@ -106,7 +107,8 @@ def test_heal_refuses(host, capsys, monkeypatch, words, message):
 def test_heal_waits_until_drbd_has_given_the_connection_up_of_which_it_tells_already(host, capsys):
     # Its handler, and so whoever is alerted, runs while the kernel still calls it connected (seen with 8.4).
     host.parts()
-    host.connection, host.peer_disk = "Connected", "DUnknown"
+    host.connection = "Connected"
+    host.peer_disk = "DUnknown"
     host.after(2.0, lambda: host.__dict__.update(connection="StandAlone", peer_disk="Outdated"))
     host.commands[DISCARD] = host.meets
     again = "kvmha drbd heal r1 --discard n1 --here --confirm r1"
@@ -119,7 +121,8 @@ def test_heal_waits_until_drbd_has_given_the_connection_up_of_which_it_tells_alr
 @pytest.mark.parametrize(("mark", "code"), [(b"kept-apart:n2", 0), (b"", 2)])
 def test_an_outdated_side_without_a_generation_can_be_kept_if_it_has_refused_a_copy(host, mark, code):
     host.parts()
-    host.disk, host.generation = "Outdated", f"{ONE}:{'0' * 16}"
+    host.disk = "Outdated"
+    host.generation = f"{ONE}:{'0' * 16}"
     host.files["/var/lib/kvmha/drbd-split-brain/r1"] = mark
     assert run(host, "heal", "r1", "--discard", "n2", "--here", "--dry-run") == code
 
@@ -151,7 +154,8 @@ def test_json_is_one_object_whatever_is_done(host, capsys):
     host.parts()
     assert run(host, "heal", "r1", "--discard", "n2", "--confirm", "r1", "--json") == 2
     assert json.loads(capsys.readouterr().out)["discard"] is None
-    host.commands[DISCARD], host.commands[on_n2("n1")] = host.meets, DONE
+    host.commands[DISCARD] = host.meets
+    host.commands[on_n2("n1")] = DONE
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1", "--json") == 0
     result = json.loads(capsys.readouterr().out)
     assert (result["dry_run"], result["discard"], result["sides"]["n1"]["current"]) == (False, "n1", [ONE])
@@ -171,7 +175,8 @@ def test_json_is_one_object_whatever_is_done(host, capsys):
 def test_the_answer_of_the_other_node_is_passed_on(host, capsys, answer, line):
     host.parts()
     host.other = {**host.other, "role": "Secondary"}
-    host.commands[CONNECT], host.commands[on_n2("n2")] = "", answer
+    host.commands[CONNECT] = ""
+    host.commands[on_n2("n2")] = answer
     assert run(host, "heal", "r1", "--discard", "n2", "--confirm", "r1", "--no-wait") == 0
     assert capsys.readouterr().out.splitlines()[-1] == line
 
@@ -190,7 +195,8 @@ class TestFailedDisconnect:
             return failure
 
         host.commands[ssh.argv("n2", *DISCONNECT)] = CommandTimeout if failure is CommandTimeout else disconnect
-        host.commands[CONNECT], host.commands[on_n2("n2")] = "", DONE
+        host.commands[CONNECT] = ""
+        host.commands[on_n2("n2")] = DONE
         account = host.files[ACCOUNT]
         code = run(host, "heal", "r1", "--discard", "n2", "--confirm", "r1", "--no-wait")
         done = {CONNECT in host.ran, on_n2("n2") in host.ran, host.files[ACCOUNT] != account}
@@ -260,9 +266,11 @@ def test_on_the_discarded_node_itself_the_state_decides_too(host, after, code):
 
 def test_a_side_that_is_promoted_after_the_check_keeps_its_data(host, capsys):
     host.parts()
-    host.connection, account = "Connecting", host.files[ACCOUNT]
+    host.connection = "Connecting"
+    account = host.files[ACCOUNT]
     host.commands[DISCONNECT] = lambda: host.__dict__.update(connection="StandAlone", role="Primary") or ""
-    host.commands[DISCARD], host.commands[on_n2("n1")] = "", DONE
+    host.commands[DISCARD] = ""
+    host.commands[on_n2("n1")] = DONE
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1", "--no-wait") != 0
     assert "promoted on this node" in capsys.readouterr().err
     assert (DISCARD in host.ran, host.files[ACCOUNT]) == (False, account)

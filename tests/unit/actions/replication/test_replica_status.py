@@ -34,7 +34,9 @@ def test_status_of_a_node_that_has_not_loaded_drbd_yet_loads_it_not(host, capsys
 
 
 def test_status_of_one_that_is_not_names_the_reason(host, capsys):
-    host.connection, host.peer_role, host.replication = "Connecting", "Unknown", "Off"
+    host.connection = "Connecting"
+    host.peer_role = "Unknown"
+    host.replication = "Off"
     assert run(host, "status", "r1") == 1
     out = capsys.readouterr().out
     assert "n2 is not connected (Connecting)" in out

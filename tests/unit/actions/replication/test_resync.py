@@ -24,7 +24,8 @@ def test_sync_as_json_is_a_line_for_each_look(host, capsys):
 
 
 def test_sync_does_not_wait_for_a_peer_for_ever(host, capsys):
-    host.connection, host.replication = "Connecting", "Off"
+    host.connection = "Connecting"
+    host.replication = "Off"
     assert run(host, "sync", "r1") == 1
     assert "a peer has been disconnected" in capsys.readouterr().out
     assert run(host, "sync", "r1", "--once") == 0

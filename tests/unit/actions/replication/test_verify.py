@@ -33,7 +33,8 @@ def test_what_differs_is_told_and_how_it_is_mended(host, capsys):
     host.out_of_sync = 0
     assert run(host, "verify", "r1") == 1
     assert "promoted nowhere" in capsys.readouterr().out
-    host.out_of_sync, host.role = 0, "Primary"
+    host.out_of_sync = 0
+    host.role = "Primary"
     assert run(host, "verify", "r1") == 1
     assert "drbdadm disconnect r1" in capsys.readouterr().out
 
@@ -75,7 +76,8 @@ def test_all_is_what_is_promoted_here(host, capsys):
 @pytest.mark.parametrize(("connection", "code"), [("Connected", 0), ("Connecting", 1)])
 def test_a_dry_run_compares_measures_and_writes_nothing(host, capsys, tmp_path, connection, code):
     """The host fails on a command that is not scripted, as drbdadm verify and fio are not."""
-    host.connection, before = connection, dict(host.files)
+    host.connection = connection
+    before = dict(host.files)
     words = ("verify", "r1", "--dry-run", "--measure-disks", "--report", str(tmp_path / "report.html"))
     assert run(host, *words, "--json") == code
     result = json.loads(capsys.readouterr().out)

@@ -37,7 +37,8 @@ def wait_for_reason(watch):
 
 
 def test_a_guest_that_starts_is_seen_while_the_cluster_does_not_answer(monkeypatch, host):
-    answers, is_asked = threading.Event(), threading.Event()
+    answers = threading.Event()
+    is_asked = threading.Event()
     snapshot = ClusterSnapshot(is_quorate=True, nodes=(Node(name="n1"),))
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", lambda _host: snapshot)
     with ProofWatch(host, "web1", PROOF) as watch:

@@ -46,7 +46,8 @@ EMPTY_CIB = "<cib><configuration/></cib>"
     [(EMPTY_CIB, True, ("old", {})), (f"{EMPTY_CIB}\n", True, ("new", None)), (EMPTY_CIB, False, ("new", None))],
 )
 def test_the_scheduler_is_asked_again_after_a_change_of_the_cib_or_the_status(text, is_quorate, expected):
-    host, answers = FakeHost(), SchedulerAnswers()
+    host = FakeHost()
+    answers = SchedulerAnswers()
     status = ClusterStatus(is_quorate=True, nodes=(), resources=())
     source = Source(document=cib.load(EMPTY_CIB), read=None, bandwidth=None, status=status)
     host.commands[crm_simulate.STATE_ARGV] = "old"

@@ -97,7 +97,8 @@ def test_a_slow_status_leaves_the_node_twice_its_time(host, capsys, monkeypatch,
 def test_quorum_is_told_while_a_status_is_gathered(host, capsys, monkeypatch):
     def gather_during_loss(*_given, **_named):
         answer(host, VERSION.format(2, 0))
-        count, until = len(host.ran), time.monotonic() + 30
+        count = len(host.ran)
+        until = time.monotonic() + 30
         while len(host.ran) < count + 2 and time.monotonic() < until:
             time.sleep(0.01)
         return gather()

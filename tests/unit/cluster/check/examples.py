@@ -6,6 +6,7 @@ Each folder beside this file is one: its corosync.conf, its CIB, and what sbd an
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts import LIVE, facts_from_files
 from kvmha.cluster.facts.from_files import ring_facts
@@ -15,7 +16,6 @@ from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.fencing import sbd
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 

@@ -53,7 +53,8 @@ def test_a_password_that_not_every_node_can_use_is_found(files, said):
 
 @pytest.mark.parametrize("odd", [{"error": "No such file or directory"}, {"digest": "c"}], ids=["missing", "differs"])
 def test_the_password_of_the_other_site_is_checked_too(odd):
-    facts, other = examples.facts("three"), SecretFile(path="/etc/kvmha/paris.key", digest="b")
+    facts = examples.facts("three")
+    other = SecretFile(path="/etc/kvmha/paris.key", digest="b")
     files = (other, other, other.replace(**odd))
     nodes = tuple(node.replace(secret_files=(GOOD, file)) for node, file in zip(facts.nodes, files))
     (finding,) = check.check(facts.replace(nodes=nodes, site_files=(other.path,)), backups.RULES).findings

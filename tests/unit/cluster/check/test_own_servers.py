@@ -88,7 +88,8 @@ def test_an_own_name_server_counts_only_for_a_name_that_the_cluster_needs_and_et
 
 
 def test_one_name_server_outside_is_enough_also_behind_systemd_resolved():
-    stub, real = {"/etc/resolv.conf": "nameserver 127.0.0.53\n"}, "/run/systemd/resolve/resolv.conf"
+    stub = {"/etc/resolv.conf": "nameserver 127.0.0.53\n"}
+    real = "/run/systemd/resolve/resolv.conf"
     assert found(live({**stub, real: "nameserver 10.77.0.53\n"}, dns=BMC, fence="bmc1"))
     assert not found(live({**stub, real: "nameserver 10.77.0.53\nnameserver 10.77.0.1\n"}, dns=BMC, fence="bmc1"))
 

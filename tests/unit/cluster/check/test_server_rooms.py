@@ -20,7 +20,9 @@ def found(text):
     return {(finding.rule.removeprefix("server-room-"), *finding.subjects) for finding in report.findings}
 
 
-A, B, AA = "server room a (n1)", "server room b (n2)", "server room a (n1, n2)"
+A = "server room a (n1)"
+B = "server room b (n2)"
+AA = "server room a (n1, n2)"
 
 
 @pytest.mark.parametrize(

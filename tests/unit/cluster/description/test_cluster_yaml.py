@@ -118,7 +118,8 @@ def test_values_that_belong_to_other_programs_stay_as_they_were_typed(typed):
         f"drbd: [{{name: r1, minor: 0, disk: /dev/d, port: 7788, options: {{o: {typed}}}}}]\n"
     )
     text = text.replace("config: /etc/kvmha/guests/web2.xml", f"config: /web2.xml\n    options: {{o: {typed}}}")
-    read, kept = cluster_yaml.parse(text, "cluster.yaml"), typed.strip("'\"")
+    read = cluster_yaml.parse(text, "cluster.yaml")
+    kept = typed.strip("'\"")
     mail = read.alerts[0]
     assert [
         read.nodes[0].fencing[0].options["password"], read.properties["stonith-action"],

@@ -68,7 +68,8 @@ def test_a_part_refers_to_nothing_after_it(example):
 @pytest.mark.parametrize("name", cluster_yaml.TEMPLATES)
 def test_the_xml_says_all_that_the_records_say(checkout, name):
     wanted = cluster_yaml.read(Host(), f"{checkout}/cluster-templates/{name}/cluster.yaml")
-    ours, read = configuration.build_configuration(wanted), cib.parse(render.render_cib(wanted))
+    ours = configuration.build_configuration(wanted)
+    read = cib.parse(render.render_cib(wanted))
     constraints = (*read.locations, *read.colocations, *read.orders, *read.tickets)
     assert {each.id: each for each in constraints} == {each.id: each for each in ours.constraints}
     assert (read.nodes, read.levels, read.alerts, read.unread) == (ours.nodes, ours.levels, ours.alerts, ())

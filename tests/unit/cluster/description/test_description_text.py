@@ -47,7 +47,8 @@ def read(text):
 def test_fields_of_a_guest_are_set_and_those_of_others_stay(text):
     fields = {"recovery_limit": "45", "apart_from": "[web2]"}
     changed = description_text.set_guest_fields(text, "web1", fields, {"priority": "7", "vcpu": "2"})
-    (panic, after), (_, before) = read(changed), read(text)
+    (panic, after) = read(changed)
+    (_, before) = read(text)
     assert after["web1"] == before["web1"].replace(priority=7, recovery_limit=45, apart_from=("web2",))
     assert (panic, after["web2"]) == (20, before["web2"])
     assert [line for line in text.splitlines() if "#" in line and "priority: 5" not in line] == [

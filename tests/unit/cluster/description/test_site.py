@@ -16,7 +16,8 @@ from tests.fakes import FakeHost
 from tests.unit.cluster.description.rooms import describe
 from tests.unit.tools.pacemaker.cib.test_difference import Story
 
-BACKUP, POOLS = "backup: {repository: /srv/own}", "pools: [{name: fast, folder: /srv/fast}]"
+BACKUP = "backup: {repository: /srv/own}"
+POOLS = "pools: [{name: fast, folder: /srv/fast}]"
 OF = "of: paris, repository: 'sftp:reader@nas:/srv/guests'"
 
 

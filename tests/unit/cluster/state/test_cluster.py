@@ -118,7 +118,9 @@ def test_a_configuration_that_is_the_same_is_read_once_and_its_state_each_time()
     one = CIB.format(resources=RESOURCES, constraints="")
     other = one.replace('value="10000"', 'value="10"').replace('have-quorum="1"', 'have-quorum="0"')
     third = other.replace('value="8192"', 'value="4096"')
-    read, found, known = [], [], FactsCache()
+    read = []
+    found = []
+    known = FactsCache()
     for text in (one, other, third):
         root = cib.parse_tree(text)
         facts = known.facts(root, lambda text=text: read.append(text) or facts_from_files(cib=text))

@@ -252,7 +252,8 @@ def test_a_slow_device_has_as_long_to_switch_as_the_cluster_gives_it(action, opt
             limits.append(timeout)
             return super().run(*argv, timeout=timeout, **more)
 
-    host, limits = Timed(), []
+    host = Timed()
+    limits = []
     agent(host, (0, "", ""))
     properties = (
         f'<cluster_property_set id="p">{pairs("p", {"stonith-timeout": stonith_timeout})}</cluster_property_set>'

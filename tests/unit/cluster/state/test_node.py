@@ -103,7 +103,8 @@ def test_a_node_that_is_well_tells_everything(host):
 
 def test_units_are_told_with_their_order_and_limits(host):
     told = facts(host)
-    pacemaker, modular = told.unit("pacemaker.service"), told.unit("virtqemud.service")
+    pacemaker = told.unit("pacemaker.service")
+    modular = told.unit("virtqemud.service")
     assert (pacemaker.is_enabled, pacemaker.stop_timeout_s) == (True, 1800.0)
     assert "libvirtd.service" in pacemaker.after
     assert (modular.is_installed, modular.start_timeout_s, modular.stop_timeout_s) == (False, None, 90.0)

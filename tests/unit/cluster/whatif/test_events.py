@@ -92,7 +92,8 @@ def test_sizes_are_read(text, size):
 
 def struck(words: str, cluster: ClusterSnapshot = CLUSTER) -> tuple[str, ...]:
     """Return the nodes that are cut off by the last of several phases."""
-    found, before = FailureEvent(), ()
+    found = FailureEvent()
+    before = ()
     for phase in events.parse(words.split(), cluster):
         found = events.combine_trouble(phase, cluster, before=before)
         before += tuple(event for event in phase if event.word == events.LINK_LOST)

@@ -49,7 +49,8 @@ def nodes(word: str = "online") -> str:
 
 def scripted_node(text=CIB, *, second="online", numbers="12") -> FakeHost:
     """Return n1 with fixed answers. A change of the CIB fails the test."""
-    host, listed = FakeHost(), "".join(NODE % {"number": number} for number in numbers)
+    host = FakeHost()
+    listed = "".join(NODE % {"number": number} for number in numbers)
     host.write("/proc/sys/kernel/hostname", "n1\n")
     host.write(
         "/etc/corosync/corosync.conf", f"nodelist {{\n{listed}}}\nquorum {{\n  provider: corosync_votequorum\n}}\n"

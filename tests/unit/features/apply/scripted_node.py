@@ -44,7 +44,8 @@ def node_with(configuration, conf, text=YAML):
 
 def node_after(applied=YAML, *, edit=lambda _root: None, described=None):
     """Return a node with what one description makes and ``edit`` changes by hand; ``described`` is in its file."""
-    wanted, root = render_wanted(applied), cib.parse_tree(apply_plan.EMPTY_CIB)
+    wanted = render_wanted(applied)
+    root = cib.parse_tree(apply_plan.EMPTY_CIB)
     host = node_with("", wanted.corosync, described or applied)
     apply_plan.make_editor(host, wanted, (), lambda comparison: comparison.to_do())(root)
     stored_description.replace(root, applied)

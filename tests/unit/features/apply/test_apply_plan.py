@@ -16,7 +16,8 @@ def why_refused(host, text, *, allows_restart=False):
 
 
 def test_what_the_cluster_does_anyway_is_no_reason_to_refuse():
-    host, text = node_after(), YAML.replace("/etc/web1.xml", "/etc/new.xml")
+    host = node_after()
+    text = YAML.replace("/etc/web1.xml", "/etc/new.xml")
     host.commands[crm_simulate.ARGV] = RESTART
     assert why_refused(host, text) is None
     host.commands[crm_simulate.ARGV] = iter((NOTHING, RESTART)).__next__

@@ -47,7 +47,8 @@ def test_a_second_site_is_a_difference():
 
 @pytest.mark.parametrize(("gone", "prefers"), [("n9", "n2"), ("n2", None)])
 def test_a_guest_that_apply_keeps_also_keeps_its_service_and_its_backups(gone, prefers):
-    root, probe = cib.parse_tree(CLUSTER), "tcp://192.0.2.7:443"
+    root = cib.parse_tree(CLUSTER)
+    probe = "tcp://192.0.2.7:443"
     own = f"priority: 5, prefers: n2, service: {{probe: '{probe}'}}, backup: {{without: [vdb], freeze: no}}"
     stored_description.write(root, f"{DESCRIPTION}guests: [{{name: db1, {own}}}, {{name: old1, {own}}}]\n")
     text = DESCRIPTION.replace(gone, "n3")

@@ -101,7 +101,8 @@ def describe(host, capsys, *words, code=0):
 def test_a_cluster_of_the_templates_is_described_without_a_difference(rendered, capsys):
     result = describe(rendered, capsys, PATH)
     assert (result["not_described"], result["additions"]) == ([], [])
-    original, described = cluster_yaml.parse(WITH_DRBD, ""), read_described(rendered)
+    original = cluster_yaml.parse(WITH_DRBD, "")
+    described = read_described(rendered)
     assert described.replication == original.replication
     assert described.drbd == (original.drbd[0].replace(nodes=("n1", "n2")),)
     assert apply_plan.render_wanted(described).corosync == rendered.read(corosync_conf.PATH)

@@ -18,7 +18,10 @@ WITH_DEVICE = f"{YAML}quorum: {{device: {{host: 10.0.0.5}}}}\n"
 JOINED = """<pacemaker-result><summary><current_dc with_quorum="true"/></summary>
 <nodes><node name="n1" online="true"/><node name="n2" online="true"/></nodes></pacemaker-result>"""
 
-AUTH, SETUP, DEVICE, START = ["host auth"], ["cluster setup"], ["quorum device"], ["cluster enable", "cluster start"]
+AUTH = ["host auth"]
+SETUP = ["cluster setup"]
+DEVICE = ["quorum device"]
+START = ["cluster enable", "cluster start"]
 
 
 @pytest.fixture(autouse=True)
@@ -113,7 +116,8 @@ def test_pcs_is_told_all_of_a_corosync_conf(example, checkout):
 def test_nodes_that_wait_for_sbd_start_together_and_are_given_the_time(mocker):
     """sbd waits until the others know that the node was fenced, which may take minutes (SBD_DELAY_START)."""
     host = node_without_cluster()
-    run, in_parallel = mocker.patch.object(host, "run"), mocker.spy(host, "call_in_parallel")
+    run = mocker.patch.object(host, "run")
+    in_parallel = mocker.spy(host, "call_in_parallel")
     wanted = render_wanted(f"{YAML}sbd: {{devices: [/dev/vdc], watchdog_timeout: 120}}\ntiming: {{patience: 5}}\n")
     new_cluster_by_ssh.start_nodes(host, wanted, ("n1", "n2"), print)
     starts = [call.kwargs["timeout"] for call in run.call_args_list if "systemctl start corosync" in call.args[-1]]
@@ -127,7 +131,8 @@ LINK_TIME = {"link 0.knet_ping_timeout": "700"}
 
 @pytest.mark.parametrize(("fields", "token"), [({"totem.token": "4000"}, "4000"), (LINK_TIME, "2000")])
 def test_times_go_to_all_nodes_by_pcs_also_those_of_a_link_alone(fields, token):
-    host, argv = node_after(), ("pcs", "cluster", "config", "update", "totem", f"token={token}")
+    host = node_after()
+    argv = ("pcs", "cluster", "config", "update", "totem", f"token={token}")
     sent = []
     host.commands[argv] = lambda: sent.append(corosync_items.fields(corosync_conf.read(host)))
     new_cluster.change_corosync(host, ("n1", "n2"), fields)

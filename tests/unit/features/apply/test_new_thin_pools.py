@@ -24,7 +24,8 @@ NEW = SMALL.replace(
 
 def dry_run(monkeypatch, first, second, *, is_in_use=False):
     """Return the steps and warnings for hosts that have these pools, and lack nothing else."""
-    lines, host = [], FakeHost()
+    lines = []
+    host = FakeHost()
     host.files["/proc/sys/kernel/hostname"] = b"n1\n"
     surveys = {node: HostSurvey(node=node, is_in_use=is_in_use) for node in ("n1", "n2")}
     monkeypatch.setattr(host_survey, "survey_hosts", lambda *_: surveys)

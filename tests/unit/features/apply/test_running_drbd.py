@@ -29,7 +29,8 @@ guests: [{name: web1, config: /etc/web1.xml, disks: [a, b]}]
 def test_a_guest_has_its_disks_and_no_option_for_them(form, monkeypatch):
     described = cluster_yaml.parse(TEXT % form, "cluster.yaml")
     files = render.render(described)
-    live, dump = cib.parse(files["cib.xml"]), files["drbd/a.res"] + files["drbd/b.res"]
+    live = cib.parse(files["cib.xml"])
+    dump = files["drbd/a.res"] + files["drbd/b.res"]
     monkeypatch.setattr(drbd_conf, "dump", lambda _host, **_more: dump)
     monkeypatch.setattr(running_resources.drbd, "module_version", lambda _host: "9.1.0")
     nodes = [{"name": node.name, "addresses": node.addresses} for node in described.nodes]

@@ -19,7 +19,8 @@ class RestartingLibvirt:
     """A libvirt that answers from the third question on, while QEMU keeps the job."""
 
     def __init__(self):
-        self.questions, self.has_job = 0, True
+        self.questions = 0
+        self.has_job = True
 
     def backup_socket(self, _guest):
         self.questions += 1
@@ -45,7 +46,8 @@ def test_the_job_is_ended_also_if_libvirt_restarts_meanwhile():
 
 
 def test_only_our_own_jobs_are_ended_after_their_processes_died(monkeypatch):
-    host, ended = FakeHost(), []
+    host = FakeHost()
+    ended = []
     for pid, name in enumerate(("ours", "theirs", "idle"), 100):
         host.processes[pid] = qemu_cmdline(name, f"uuid-{name}")
         monitor = f"/var/lib/libvirt/qemu/domain-{pid}-{name}/monitor.sock"

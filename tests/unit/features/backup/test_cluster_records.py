@@ -164,7 +164,8 @@ def test_the_backup_of_a_process_that_died_is_ended_also_if_nothing_is_due(monke
         state.append(element)
         state = element
     host.marks = {MARK: "1"}
-    ended, answers = [], []
+    ended = []
+    answers = []
 
     def end(_host):
         if not answers:
@@ -185,7 +186,8 @@ def test_the_backup_of_a_process_that_died_is_ended_also_if_nothing_is_due(monke
 
 @pytest.mark.parametrize("does_libvirt_answer", [True, False])
 def test_the_mark_of_a_backup_stays_until_its_job_has_ended(monkeypatch, does_libvirt_answer):
-    host, jobs = Cluster(), ["db1"]
+    host = Cluster()
+    jobs = ["db1"]
 
     def end(_host):
         if not does_libvirt_answer:
@@ -242,7 +244,8 @@ def test_the_maintenance_is_done_by_one_node_and_each_week_reads_another_part(ta
 
 
 def test_a_copy_that_fails_keeps_nothing_else_from_being_done(tasks):
-    host, tasks.failing = with_offsite("n1"), ("copy",)
+    host = with_offsite("n1")
+    tasks.failing = ("copy",)
     assert [problem.message for problem in maintenance.maintain_repositories(host)] == ["restic no route to host"]
     assert tasks.done == ["verify 0: 1/5", "prune 0"]
     assert cluster_records.read_known(host).upkeep.failure == "/far: restic no route to host"

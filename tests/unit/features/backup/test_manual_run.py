@@ -32,7 +32,8 @@ def answer(**values):
 class FirstNode(FakeHost):
     """n1, whose ssh to n2 prints ``output`` and ends with ``code``."""
 
-    output, code = "", 0
+    output = ""
+    code = 0
 
     def start_streaming(self, *argv, given=""):
         self.ran.append(argv[-2:])
@@ -59,7 +60,8 @@ def host(monkeypatch):
 
 
 def test_each_guest_is_backed_up_on_its_node(host, capsys):
-    host.output, host.code = f"{PROGRESS}\n{answer(failure='nas: full')}", 1
+    host.output = f"{PROGRESS}\n{answer(failure='nas: full')}"
+    host.code = 1
     assert main(["backup", "run", "--all", "--full"], host) == 1
     shown = capsys.readouterr()
     assert shown.out == "here: backed up in 30 s\noff: backed up in 30 s\n"
@@ -88,7 +90,8 @@ def test_a_node_of_another_version_is_understood(host, capsys, record):
     ],
 )
 def test_without_json_the_guest_counts_as_not_backed_up(host, capsys, output, code, failure):
-    host.output, host.code = output, code
+    host.output = output
+    host.code = code
     assert main(["backup", "run", "there", "--json"], host) == 1
     assert json.loads(capsys.readouterr().out)[0]["failure"] == failure
 

@@ -59,7 +59,8 @@ def test_people_hear_once_that_it_does_not_start(monkeypatch, cluster):
 
 
 def test_what_the_cluster_has_ended_is_tried_again_later_and_its_configuration_left_alone(monkeypatch, cluster):
-    ended, epochs = ProofInterruptedError("db1", "guests are being moved"), []
+    ended = ProofInterruptedError("db1", "guests are being moved")
+    epochs = []
 
     def end(_host, _guest, is_by_timer):
         epochs.append(cluster.root.get("epoch"))

@@ -38,7 +38,8 @@ def compare(workplace, image, image_format):
 
 def test_a_disk_comes_from_an_export_and_goes_into_an_image(workplace):
     workplace.write(5 * MIB, os.urandom(MIB))
-    source, target = workplace.folder / "source.qcow2", workplace.folder / "target.qcow2"
+    source = workplace.folder / "source.qcow2"
+    target = workplace.folder / "target.qcow2"
     subprocess.run(["qemu-img", "convert", "-O", "qcow2", workplace.disk, source], check=True)
     socket = workplace.folder / "socket"
     server = ["qemu-nbd", "--fork", "--persistent", "--pid-file", workplace.folder / "pid", "--read-only"]

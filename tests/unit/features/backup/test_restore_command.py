@@ -124,7 +124,8 @@ def test_a_time_includes_all_of_its_last_part():
 @pytest.fixture
 def guest_disk(workplace, monkeypatch):
     """Return the disk of web1, which the cluster keeps stopped, and what the test can change of its cluster."""
-    disk, definition = workplace.folder / "web1.img", workplace.folder / "web1.xml"
+    disk = workplace.folder / "web1.img"
+    definition = workplace.folder / "web1.xml"
     disk.write_bytes(b"since" + bytes(workplace.size - 5))
     definition.write_text(
         "<domain type='kvm'><name>web1</name><devices><disk "

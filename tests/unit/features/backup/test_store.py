@@ -212,7 +212,8 @@ def test_nothing_is_read_while_a_living_run_cleans_up(workplace):
     backup, _ = workplace.back_up()
     environment = {**os.environ, "RESTIC_PASSWORD_FILE": str(workplace.folder / "password")}
     argv = ["restic", "--repo", workplace.restic.repository, "--no-cache", "prune"]
-    locks, mount = workplace.folder / "repository/locks", workplace.folder / "mount"
+    locks = workplace.folder / "repository/locks"
+    mount = workplace.folder / "mount"
     mount.mkdir()
     with subprocess.Popen(argv, env=environment, stdout=subprocess.DEVNULL) as other:
         # A lock is written under another name first.
@@ -270,7 +271,10 @@ def test_a_copy_elsewhere_has_all_when_the_first_is_gone(workplace):
 def test_whatever_was_written_the_restored_disk_is_the_view(workplace, seed):
     """Writes, backups, lost knowledge of changes, failed and killed backups in any order."""
     chance = random.Random(seed)
-    base, changed, digests, ended = None, [], {}, set()
+    base = None
+    changed = []
+    digests = {}
+    ended = set()
     for _ in range(12):
         for _ in range(chance.randrange(4)):
             length = chance.choice((1, 4096, 70_000, 3 * MIB))

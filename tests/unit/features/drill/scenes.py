@@ -74,11 +74,13 @@ class ScriptedHost(FakeHost):
 
     def __init__(self, scenes=()):
         super().__init__()
-        self.scenes, self._began_at = {0: Scene(), **dict(scenes)}, self.clock
+        self.scenes = {0: Scene(), **dict(scenes)}
+        self._began_at = self.clock
         self.refusals = {}
         """What a request to a node gets in place of its answer."""
-        self.requests, self.states = [], []
-        """What was asked to change, as a verb and a node; and the states that the drill's record has had."""
+        # What was asked to change, as a verb and a node; and the states that the drill's record has had.
+        self.requests = []
+        self.states = []
         self.on_request = lambda verb, node: None
 
     @property
@@ -148,7 +150,10 @@ class Streams:
     """What the nodes see of themselves in the host's scene."""
 
     def __init__(self, access, nodes, *_words):
-        self.host, self.nodes, self.offsets, self.errors = access.host, nodes, dict.fromkeys(nodes, 0.0), {}
+        self.host = access.host
+        self.nodes = nodes
+        self.offsets = dict.fromkeys(nodes, 0.0)
+        self.errors = {}
 
     def __enter__(self):
         return self

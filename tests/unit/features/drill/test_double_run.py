@@ -26,7 +26,8 @@ class Nodes:
     """Until when nothing comes from n2."""
 
     def __init__(self, reach, names, *words):
-        self.host, self.words = reach.host, words
+        self.host = reach.host
+        self.words = words
         self.offsets = {"n1": 0.0, "n2": 100.0}
         self.left = list(self.script)
         self.errors = {"n2": "root@n2: Permission denied (publickey)."}

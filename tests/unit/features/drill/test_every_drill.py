@@ -30,7 +30,9 @@ def expecting(name):
 
 @pytest.mark.parametrize("name", DRILLS)
 def test_it_passes_on_what_it_should_lead_to(name):
-    host, drill, targets = expecting(name), DRILLS[name], list(make_order(name).targets)
+    host = expecting(name)
+    drill = DRILLS[name]
+    targets = list(make_order(name).targets)
     outcome = make_runner(host, name).run()
     assert (outcome.result, outcome.breaches) == (PASSED, ()), (outcome.message, outcome.log)
     assert host.states == [drill_store.STRIKING, drill_store.STRUCK, drill_store.UNDONE]
@@ -74,7 +76,8 @@ def test_only_after_a_partition_may_the_nodes_with_quorum_fence_the_rest(monkeyp
 
 @pytest.mark.parametrize("name", [name for name, drill in DRILLS.items() if drill.made_by == AT_NODE])
 def test_from_its_first_request_to_its_last_its_record_has_the_next_command_revert_it(name):
-    host, records = expecting(name), []
+    host = expecting(name)
+    records = []
     host.on_request = lambda _verb, _node: records.append(dict(host.files))
     make_runner(host, name).run()
     assert records

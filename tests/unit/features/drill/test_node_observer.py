@@ -100,7 +100,8 @@ class Told:
         self.lines = []
 
     def read(self, seconds):
-        told, self.lines = self.lines, []
+        told = self.lines
+        self.lines = []
         return told
 
 
@@ -193,7 +194,8 @@ def test_a_slow_look_at_an_address_that_moves_is_no_proof():
     assert watched(*lines)[1] == []
 
 
-PRIMARY, IN_WINDOW = {"web1": False}, {"web1": True}
+PRIMARY = {"web1": False}
+IN_WINDOW = {"web1": True}
 
 
 @pytest.mark.parametrize(

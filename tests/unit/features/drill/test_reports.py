@@ -188,7 +188,8 @@ def test_the_figures_are_of_all_drills_and_their_trend():
 
 def test_both_figures_have_a_trend():
     """In the later half somebody was away twice as often, and half as long."""
-    calm, busy = run(1, took=10.0), run(2, took=5.0)
+    calm = run(1, took=10.0)
+    busy = run(2, took=5.0)
     busy = busy.replace(recoveries=(*busy.recoveries, *busy.recoveries))
     found = drill_statistics.compute_statistics([calm, calm, busy, busy])
     assert (found.trend, found.failures_trend, found.failures_per_minute) == (0.5, 2.0, 1.5)
@@ -210,7 +211,9 @@ class Page(HTMLParser):
 
     def __init__(self):
         super().__init__()
-        self.open, self.fetched, self.text = [], [], []
+        self.open = []
+        self.fetched = []
+        self.text = []
 
     def handle_starttag(self, tag, attrs):
         if tag not in ("meta", "rect", "circle", "line"):
@@ -287,7 +290,8 @@ def test_of_clients_that_stood_still_themselves_nothing_is_said():
 
 def test_who_is_asked_less_often_counts_as_answering_for_longer():
     target = clients.parse_target("web1=192.0.2.7:80")
-    often, seldom = clients.Clients((target,)), clients.Clients((target,), interval_s=2.0)
+    often = clients.Clients((target,))
+    seldom = clients.Clients((target,), interval_s=2.0)
     for asked in (often, seldom):
         asked.answers["web1"].append(100.0)
     assert [asked.is_answering("web1", now=103.0) for asked in (often, seldom)] == [False, True]

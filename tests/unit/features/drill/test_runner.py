@@ -119,7 +119,8 @@ class Interrupted(ScriptedHost):
 
     def __init__(self, scenes, number):
         super().__init__(scenes)
-        self.number, self.count = number, 0
+        self.number = number
+        self.count = 0
 
     def run(self, *argv, **options):
         self.count += 1

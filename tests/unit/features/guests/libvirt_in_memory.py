@@ -31,15 +31,18 @@ class LibvirtInMemory:
         self.domains = {}
         self.calls = []
         """What was changed."""
-        self.lacked_files, self.lacked_objects = set(), ()
+        self.lacked_files = set()
+        self.lacked_objects = ()
         self.own_files = {}
         """Files that differ from those of the host that asks."""
-        self.autostarted, self.free_mib = set(), 4096.0
+        self.autostarted = set()
+        self.free_mib = 4096.0
         self.is_outdated = self.is_silent = False
 
     def keep(self, *domains):
         """Have these domains and no others, and forget the calls."""
-        self.domains, self.calls = {domain.identity.name: domain for domain in domains}, []
+        self.domains = {domain.identity.name: domain for domain in domains}
+        self.calls = []
         return self
 
     def _answer(self, value):

@@ -34,7 +34,8 @@ def configure(text=DESCRIPTION):
 
 
 def test_it_is_an_optional_order_and_no_parameter_that_could_restart_the_guest():
-    live, plain = configure().records, configure(DESCRIPTION.replace(", after: [db1, router]", "")).records
+    live = configure().records
+    plain = configure(DESCRIPTION.replace(", after: [db1, router]", "")).records
     assert {name: set(named) for name, named in guest_order.read_after(live).items()} == {
         name: set(named) for name, named in AFTER.items()
     }

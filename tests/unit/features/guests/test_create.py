@@ -28,7 +28,8 @@ MACHINE = """\
 
 GIB = 1 << 30
 
-IMAGE, DISK = "/img/debian.qcow2", "/srv/web4.qcow2"
+IMAGE = "/img/debian.qcow2"
+DISK = "/srv/web4.qcow2"
 
 FROM_IMAGE = ("create", "web4", "memory=1024", "vcpu=2", f"disk={DISK}", "network=br0", f"image={IMAGE}")
 

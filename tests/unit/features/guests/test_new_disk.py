@@ -19,7 +19,8 @@ from tests.unit.fixed_cib import (
     CLUSTER,
 )
 
-IMAGE, DEVICE = "/img/debian.qcow2", "/dev/drbd7"
+IMAGE = "/img/debian.qcow2"
+DEVICE = "/dev/drbd7"
 
 
 @pytest.fixture
@@ -126,7 +127,8 @@ def test_a_device_gets_zeros_where_the_image_has_none_unless_it_has_them(host, d
 
 
 def test_an_old_system_on_a_device_is_not_booted_before_the_installer(host, tmp_path):
-    device, mib = tmp_path / "device", 1 << 20
+    device = tmp_path / "device"
+    mib = 1 << 20
     device.write_bytes(b"x" * 3 * mib)
     disk = new_disk.NewDisk(path=str(device), image_format="raw", size=3 * mib, is_file=False, is_there=True)
     new_disk.fill(host, disk, "")

@@ -35,7 +35,9 @@ def definition(source):
 @pytest.mark.parametrize(("form", "needed"), [("guest", "drbd-{}-clone"), ("resource", "primary-{}")])
 @pytest.mark.parametrize("guests", ["", "guests: [{name: web1}]", "guests: [{name: web1, disks: [old]}]"])
 def test_a_guest_stays_tied_to_a_disk_until_that_is_released(guests, form, needed):
-    head, old, new = f"{DESCRIPTION}replication: {{primary: {form}}}\n", needed.format("old"), needed.format("new")
+    head = f"{DESCRIPTION}replication: {{primary: {form}}}\n"
+    old = needed.format("old")
+    new = needed.format("new")
     bare, described = (cluster_yaml.parse(head + text, "cluster.yaml") for text in ("", guests))
     cluster = FixedCib(render.render_cib(bare))
     root = cluster.root

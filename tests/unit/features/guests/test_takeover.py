@@ -35,7 +35,8 @@ def cluster(guest_cluster, libvirts):
 @pytest.fixture
 def taken(cluster):
     """The CIB is the one that guest add db1 plans."""
-    live, author = cib.query_document(cluster), Author(name="root", node="n1", at=1.0)
+    live = cib.query_document(cluster)
+    author = Author(name="root", node="n1", at=1.0)
     planned = takeover.plan_takeover(
         cluster, live.root, live.records.resource("db1"), safety.query_status(cluster), author
     )

@@ -90,12 +90,15 @@ def test_any_bytes_get_an_answer_in_few_reads(tmp_path, bits, has_gpt):
         return bytes(disk[at : at + size]).ljust(size, b"\0")
 
     with open(uefi_disk(tmp_path / "disk", "a", files=["EFI/a/grubx64.efi"], bits=bits, has_gpt=has_gpt), "rb") as file:
-        whole, chance = file.read(2 * MIB), random.Random(1)
+        whole = file.read(2 * MIB)
+        chance = random.Random(1)
     written = (found.start() for found in re.finditer(rb"[^\0]", whole))
     used = [*range(446, 620), *range(1024, 1080), *range(MIB + 11, MIB + 48), *written]
-    disk, ranks = bytearray(whole), set()
+    disk = bytearray(whole)
+    ranks = set()
     for _ in range(1000):
-        places, reads = chance.sample(used, 8), []
+        places = chance.sample(used, 8)
+        reads = []
         for at in places:
             disk[at] = chance.choice((0, 255, chance.randrange(256)))
         content = boot_sectors.examine(read)
@@ -109,7 +112,9 @@ def test_any_bytes_get_an_answer_in_few_reads(tmp_path, bits, has_gpt):
 
 def test_any_template_of_variables_gets_an_entry_or_is_refused():
     loader = EfiLoader(path="\\EFI\\a\\grubx64.efi", number=1, start=2048, size=2048, signature=b"disk")
-    whole, chance, outcomes = uefi_variables.with_boot_entry(VARIABLES, loader), random.Random(1), set()
+    whole = uefi_variables.with_boot_entry(VARIABLES, loader)
+    chance = random.Random(1)
+    outcomes = set()
     for _ in range(2000):
         template = bytearray(whole)
         for at in chance.sample(range(80, 420), 4):

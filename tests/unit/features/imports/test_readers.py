@@ -212,7 +212,8 @@ def test_what_is_not_known_is_named(kind, old, new):
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-16-le", "utf-32", "cp1252"])
 def test_a_file_is_read_however_it_was_saved(kind, line_end, encoding):
-    parse, text = READERS[kind][0], READERS[kind][1].replace("new1", "Büro")
+    parse = READERS[kind][0]
+    text = READERS[kind][1].replace("new1", "Büro")
     machine = parse(text.replace("\n", line_end).encode(encoding))
     assert (machine.name, machine) == ("Büro", parse(text.encode()))
 
@@ -264,7 +265,9 @@ def mutate(content, chance):
 
 @pytest.mark.parametrize("kind", list(READERS))
 def test_any_file_is_refused_or_becomes_a_definition(kind):
-    chance, (parse, text), counts = random.Random(kind), READERS[kind], [0, 0]
+    chance = random.Random(kind)
+    (parse, text) = READERS[kind]
+    counts = [0, 0]
     for _ in range(1500):
         try:
             machine = parse(mutate(text.encode(), chance))

@@ -22,7 +22,8 @@ def open_source(host, text):
 
 @pytest.mark.parametrize("status", ["running", "paused"])
 def test_a_guest_of_proxmox_must_be_off(status, monkeypatch):
-    host, asked = FakeHost(), ssh.argv("ssh://pve1", "qm", "status", "101")
+    host = FakeHost()
+    asked = ssh.argv("ssh://pve1", "qm", "status", "101")
     monkeypatch.setattr(source_files.OtherHost, "read_head", lambda *_: CONF.encode())
     host.commands[asked] = "status: stopped\n"
     source = open_source(host, "ssh://pve1/101")

@@ -57,7 +57,8 @@ def test_a_collector_that_fails_keeps_what_it_had_and_spoils_no_other(error, cap
 
 
 def test_a_late_collector_holds_up_nobody_and_is_not_started_twice():
-    release, starts = threading.Event(), []
+    release = threading.Event()
+    starts = []
 
     def hang(_host, samples):
         starts.append(1)

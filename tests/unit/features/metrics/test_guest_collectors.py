@@ -66,7 +66,8 @@ def test_a_libvirt_that_is_down_is_a_value(host, samples, monkeypatch):
 
 
 def test_a_libvirt_that_hangs_is_not_asked_again_until_it_has_answered(monkeypatch):
-    release, questions = threading.Event(), []
+    release = threading.Event()
+    questions = []
 
     def hang(_reader):
         questions.append(1)
@@ -75,7 +76,8 @@ def test_a_libvirt_that_hangs_is_not_asked_again_until_it_has_answered(monkeypat
 
     monkeypatch.setattr(StatisticsReader, "query", hang)
     monkeypatch.setattr(guest_collectors, "TIMEOUT_S", 0.1)
-    collector, real_host = LibvirtCollector(), Host()
+    collector = LibvirtCollector()
+    real_host = Host()
     for _ in range(3):
         samples = Samples()
         with pytest.raises(CommandError):
@@ -134,7 +136,8 @@ def test_outages_are_counted_by_cause_and_read_again_after_a_change(host):
 
     outage = {"guest": "web1", "seconds": 12.0, "at": 1.0, "drill": outage_history.REAL_FAILURE}
     store(outage)
-    first, second = Samples(), Samples()
+    first = Samples()
+    second = Samples()
     history.collect(host, first)
     assert first.values["kvmha_outages_total"] == {("web1", "failure"): 1}
     store(outage, {**outage, "drill": "power-cut", "seconds": 20.0})

@@ -88,8 +88,12 @@ class Scraper:
     """Scrapes a collector, and has its timers in hand."""
 
     def __init__(self, monkeypatch):
-        self.host, self.pacemaker, self.limit_s, self.error = FakeHost(), "one", 60.0, None
-        self.gathered, self.timers = 0, []
+        self.host = FakeHost()
+        self.pacemaker = "one"
+        self.limit_s = 60.0
+        self.error = None
+        self.gathered = 0
+        self.timers = []
         monkeypatch.setattr(protection_collector, "gather_status", self.gather)
         monkeypatch.setattr(threading.Timer, "start", lambda timer: self.timers.append(timer))
         outage = MeasuredRecovery(guest="a", seconds=12.0, at=NOW, drill="power-cut")

@@ -10,7 +10,8 @@ from tests.fakes import FakeHost
 
 
 def test_an_answer_serves_all_who_ask_within_some_seconds():
-    host, made = FakeHost(), []
+    host = FakeHost()
+    made = []
     shared = SharedAnswer(host, lambda: made.append(1) or len(made))
     assert [shared(), shared()] == [1, 1]
     host.sleep(FRESH_S)
@@ -18,7 +19,9 @@ def test_an_answer_serves_all_who_ask_within_some_seconds():
 
 
 def test_who_asks_meanwhile_waits_for_the_answer_under_way():
-    begun, release, made = threading.Event(), threading.Event(), []
+    begun = threading.Event()
+    release = threading.Event()
+    made = []
 
     def make():
         begun.set()
@@ -26,7 +29,8 @@ def test_who_asks_meanwhile_waits_for_the_answer_under_way():
         made.append(1)
         return len(made)
 
-    shared, answers = SharedAnswer(Host(), make), []
+    shared = SharedAnswer(Host(), make)
+    answers = []
     threads = [threading.Thread(target=lambda: answers.append(shared())) for _ in range(3)]
     for thread in threads:
         thread.start()

@@ -46,7 +46,9 @@ class Answers:
     """The answers that n1 gets about web1: of its commands, and of the libvirt ``here`` and ``there``."""
 
     def __init__(self, mocker, *, has_primary_role=False):
-        self.host, self.here, self.there = FakeHost(), mocker.Mock(), mocker.Mock()
+        self.host = FakeHost()
+        self.here = mocker.Mock()
+        self.there = mocker.Mock()
         self.host.files["/etc/web1.xml"] = f"<domain><name>web1</name><uuid>{UUID}</uuid></domain>".encode()
         for node in ("n1", "n2", "n3"):
             self.host.commands["crm_resource", "--refresh", "--resource", "web1", "--node", node] = ""

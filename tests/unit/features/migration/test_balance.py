@@ -40,7 +40,8 @@ class Watched(balance.Balance):
 
     def __init__(self, short_s):
         super().__init__(FakeHost(), Reporter(), is_dry_run=True)
-        self.short_s, self.measured_s = short_s, 0.0
+        self.short_s = short_s
+        self.measured_s = 0.0
         self.loads = self._measure(None, 0.0)
 
     def _query_cluster(self):

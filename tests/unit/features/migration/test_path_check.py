@@ -117,7 +117,8 @@ def test_on_the_target_itself_its_own_setting_is_read(answers):
     assert look(answers, here="n2", migration_mode="hybrid").unprivileged_faults == "0"
 
 
-BEFORE, AFTER = "cpu  100 0 0 100 0 0 0 10 0 0", "cpu  120 0 0 140 0 0 0 50 0 0"
+BEFORE = "cpu  100 0 0 100 0 0 0 10 0 0"
+AFTER = "cpu  120 0 0 140 0 0 0 50 0 0"
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,9 @@ class Libvirt:
     """A libvirt that measures 12 MiB/s, and remembers being asked to."""
 
     def __init__(self, job: str = "", *, is_silent: bool = False) -> None:
-        self.job_now, self.is_silent, self.measured = job, is_silent, 0
+        self.job_now = job
+        self.is_silent = is_silent
+        self.measured = 0
 
     def job(self, _guest):
         if self.is_silent:

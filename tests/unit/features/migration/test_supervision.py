@@ -12,8 +12,11 @@ class OnItsWay:
     """A move that libvirt has a job for until a moment, and that is over some seconds after it."""
 
     def __init__(self, host, arrives_at, limit=600.0):
-        self.host, self.arrives_at, self.limit = host, arrives_at, limit
-        self.looked_at, self.is_late = [], False
+        self.host = host
+        self.arrives_at = arrives_at
+        self.limit = limit
+        self.looked_at = []
+        self.is_late = False
 
     def update_progress(self):
         return self.host.now() < self.arrives_at
@@ -38,7 +41,8 @@ def watched(host, *moves):
 def test_while_libvirt_moves_all_guests_the_cluster_is_not_asked_and_neither_when_they_arrive():
     host = FakeHost()
     host.clock = 0.0
-    first, second = OnItsWay(host, 10.0), OnItsWay(host, 10.0)
+    first = OnItsWay(host, 10.0)
+    second = OnItsWay(host, 10.0)
     watched(host, first, second)
     assert first.looked_at
     assert first.looked_at[0] >= 9.5 + supervision.ARRIVAL_DELAY_S
@@ -47,7 +51,8 @@ def test_while_libvirt_moves_all_guests_the_cluster_is_not_asked_and_neither_whe
 def test_one_that_is_not_on_its_way_has_the_cluster_asked():
     host = FakeHost()
     host.clock = 0.0
-    there, moving = OnItsWay(host, 0.0), OnItsWay(host, 10.0)
+    there = OnItsWay(host, 0.0)
+    moving = OnItsWay(host, 10.0)
     watched(host, there, moving)
     assert there.looked_at[:3] == [0.0, 2.0, 4.0]
 

@@ -32,7 +32,9 @@ class Node(FakeHost):
 
     def __init__(self):
         super().__init__()
-        self.began_at, self.times, self.lines = self.clock, {}, []
+        self.began_at = self.clock
+        self.times = {}
+        self.lines = []
         for argv in (STOP, REMOVE_BAN, systemctl.POWER_OFF, ("corosync-cpgtool", "-n"), ("corosync-quorumtool", "-s")):
             self.commands[argv] = ""
         self.commands["systemctl", "stop", "--no-block", "kvmha-*.timer"] = ""

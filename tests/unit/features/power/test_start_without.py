@@ -24,8 +24,11 @@ from kvmha.tools.systemd import systemctl
 from tests.fakes import FakeHost
 from tests.unit.cluster.state import test_fence_trials as trials
 
-ON, OFF, FAILS = (0, "", ""), (2, "", ""), (1, "", "no answer")
-BMC, PDU = "fence_ipmilan", "fence_apc"
+ON = (0, "", "")
+OFF = (2, "", "")
+FAILS = (1, "", "no answer")
+BMC = "fence_ipmilan"
+PDU = "fence_apc"
 LEVELS = (
     '<fencing-level id="a" target="n3" index="1" devices="bmc"/><fencing-level id="b" target="n3" index="2" '
     'devices="pdu"/>'
@@ -128,7 +131,8 @@ def booted(host):
 
 def wait(host):
     """Return the seconds that the boot has waited, and why it has gone on."""
-    began, lines = host.now(), [""]
+    began = host.now()
+    lines = [""]
     boot_wait.wait_at_boot(host, lines.append)
     assert not host.exists(BOOT_WAIT_FILE)
     assert (fence_agent.program_path(BMC),) not in host.ran
@@ -170,7 +174,8 @@ def test_no_loss_is_accepted_unasked(host, monkeypatch, code, is_excluded, accep
     )
     monkeypatch.setattr(lone_replicas, "gather_live_snapshot", lambda _: snapshot)
     check = {"promoted": False, "excluded": is_excluded, "may_be_lost": [{"code": code, "sentence": "all of it"}]}
-    host.commands[PROMOTE], host.commands[ACCEPT] = (1, json.dumps(check), ""), ""
+    host.commands[PROMOTE] = (1, json.dumps(check), "")
+    host.commands[ACCEPT] = ""
     quoted = lone_replicas.promote_all(
         NodeAccess(host, "n1"), ["n2"], accepts_loss=accepts_loss, is_dry_run=False, report=print
     )

@@ -27,7 +27,9 @@ def archive(*members):
     with tarfile.open(fileobj=data, mode="w") as file:
         for name, kind, link in members:
             member = tarfile.TarInfo(name)
-            member.type, member.linkname, member.mode = kind, link, 0o6755
+            member.type = kind
+            member.linkname = link
+            member.mode = 0o6755
             member.size = 2 if kind == tarfile.REGTYPE else 0
             file.addfile(member, io.BytesIO(b"hi"))
     return io.BytesIO(data.getvalue())
@@ -46,7 +48,8 @@ def test_files_folders_and_links_are_kept_without_special_rights(tmp_path):
 
 @pytest.mark.parametrize("seed", range(200))
 def test_nothing_outside_of_the_folder_is_touched(tmp_path, seed):
-    chance, outside = random.Random(seed), tmp_path / "outside"
+    chance = random.Random(seed)
+    outside = tmp_path / "outside"
     outside.mkdir()
     (outside / "a").write_text("ours")
     names = ("a", "b", "a/a", "a/b", "b/a", "../outside/a", "../outside", f"{outside}/a", str(outside), ".", "a/../..")

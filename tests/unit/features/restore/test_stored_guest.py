@@ -108,7 +108,8 @@ class Repository:
     """It lists a file, and restores a link in its place."""
 
     def __init__(self, size, target):
-        self.size, self.target = size, target
+        self.size = size
+        self.target = target
 
     def list_files(self, _id, _folder):
         return {"/nvram": StoredFile(size=self.size, stamp=0)}
@@ -125,7 +126,8 @@ def test_links_and_huge_files_are_not_read(tmp_path, size, message):
 
 
 def test_only_a_later_backup_of_the_same_cluster_tells_that_a_guest_was_removed():
-    witness, old = stored_guest(guests=["web1", "db1"]), BACKUP.replace(guest="old1", at=900.0)
+    witness = stored_guest(guests=["web1", "db1"])
+    old = BACKUP.replace(guest="old1", at=900.0)
     others = (
         old.replace(at=1100.0),
         old.replace(cluster="other"),

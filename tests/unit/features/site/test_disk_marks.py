@@ -31,7 +31,8 @@ DEVICE = Disk(image=Image(kind="block", path="/dev/null", image_format="raw"))
     ids=["read", "written", "written with its old time", "removed"],
 )
 def test_a_file(tmp_path, change, verdict):
-    host, path = Host(), tmp_path / "disk"
+    host = Host()
+    path = tmp_path / "disk"
     path.write_bytes(b"x")
     os.utime(path, (1, 1))
     disk = plain_disk(host, str(path))
@@ -62,10 +63,13 @@ def test_a_device_shows_writes_and_never_proves_that_there_were_none(mocker, is_
 
 @pytest.mark.parametrize("size", [16 << 20, 4 << 30])
 def test_the_age_is_true_of_every_piece_whatever_days_are_left_out(size):
-    chance, now = random.Random(size), 1.8e9
-    compared_at, seen = now, dict.fromkeys(range(count_pieces(size)), now)
+    chance = random.Random(size)
+    now = 1.8e9
+    compared_at = now
+    seen = dict.fromkeys(range(count_pieces(size)), now)
     for _ in range(120):
-        last_at, now = now, now + DAY_S * chance.choice((1, 1, 1, 1, 1.01, 1.5, 9, 40))
+        last_at = now
+        now = now + DAY_S * chance.choice((1, 1, 1, 1, 1.01, 1.5, 9, 40))
         pieces = disk_marks.choose_pieces(size, last_at, now)
         assert 0 < len(pieces) <= len(seen) * (now - last_at) / CYCLE_S + 5
         seen.update(dict.fromkeys(pieces, now))

@@ -31,7 +31,8 @@ def script(host, name, result, question=messages.CLOCK, sender="lyon", receiver=
 
 
 def judge(*results):
-    host, lines = FakeHost(), []
+    host = FakeHost()
+    lines = []
     for number, result in enumerate(results, 1):
         script(host, f"a{number}", result)
     refuse_alive(Link(host, "lyon", "demo", [f"a{n + 1}" for n in range(len(results))], print), lines.append, "remedy")
@@ -110,7 +111,8 @@ def test_a_standby_does_nothing_that_it_is_asked(question):
 
 
 def test_at_a_boot_news_go_to_the_other_nodes_and_silence_changes_nothing():
-    host, other = FakeHost(), FakeHost()
+    host = FakeHost()
+    other = FakeHost()
     for each in (host, other):
         each.write(WATCH, format_record(Watch(home="demo", standby="lyon", hosts=("b1",), nodes=("n2",))))
     told = format_message(Request(question=messages.TELL, sender="lyon", receiver="demo", taken=(WEB1,)))
@@ -131,7 +133,8 @@ def test_a_command_that_the_home_names_as_a_probe_is_never_run():
 
 @pytest.mark.parametrize("answers_after", [3.0, 30.0])
 def test_a_hook_that_fails_is_reported_and_the_service_is_still_waited_for(monkeypatch, answers_after):
-    host, settings = FakeHost(), SiteSettings(of="demo", password_file="", hook="/hook")
+    host = FakeHost()
+    settings = SiteSettings(of="demo", password_file="", hook="/hook")
     monkeypatch.setattr(arrival, "log", lambda *_: None)
     host.commands.update({("/hook",): (1, "", "update refused"), ("/ask",): (1, "", "not yet")})
     host.after(answers_after, lambda: host.commands.update({("/ask",): ""}))

@@ -22,7 +22,9 @@ from tests.fakes import FakeHost
 from tests.unit.features.site.test_link import WEB1, script
 
 DISK = "<disk type='file' device='disk'><source file='/srv/{0}.img'/><target dev='{0}'/></disk>"
-GUEST, UUID, NOTE = "web1", "5e0f6a1c-0000-4000-8000-000000000001", "site:lyon"
+GUEST = "web1"
+UUID = "5e0f6a1c-0000-4000-8000-000000000001"
+NOTE = "site:lyon"
 
 
 @pytest.fixture
@@ -39,7 +41,8 @@ def home(mocker):
     mocker.patch.object(home_cluster, "own_name", return_value="n1")
     settings = SimpleNamespace(of_guest=lambda _guest: SimpleNamespace(without=("vdb",)))
     mocker.patch.object(home_cluster.backup_settings, "from_description", return_value=settings)
-    site, lines = SimpleNamespace(standby="lyon", hook=None), []
+    site = SimpleNamespace(standby="lyon", hook=None)
+    lines = []
     cluster = home_cluster.HomeCluster(FakeHost(), SimpleNamespace(cluster="demo", site=site, nodes=()), lines.append)
     cluster.lines, cluster.disks = lines, home_disks.HomeDisks(cluster)
     cluster.disks._list_others = lambda _guest: ()
@@ -56,7 +59,8 @@ def test_a_disk_of_the_standby_does_not_overwrite_one_that_no_backup_has(home):
 def test_a_device_that_another_node_judges_does_not_hide_a_file_that_was_written_to(home, mocker):
     before = {"vda": DiskMark(place="a", counter="n2"), "vdc": DiskMark(place="c", identity="1", writes="1")}
     now = {"vda": DiskMark(place="a", counter="n1"), "vdc": DiskMark(place="c", identity="2", writes="2")}
-    home.disks._list_own, home.choose_writer = (lambda _guest: now), (lambda _guest: "n2")
+    home.disks._list_own = lambda _guest: now
+    home.choose_writer = lambda _guest: "n2"
     mocker.patch.object(home_disks, "read_mark", lambda _host, mark: mark)
     assert home.disks.has_changed(GUEST, Absence(marks=before))
     assert not home.disks.has_changed(GUEST, Absence(marks={**before, "vdc": now["vdc"]}))
@@ -84,11 +88,13 @@ def test_disks_that_a_way_back_writes_no_longer_count_as_their_last_backup(home,
 
 def test_a_way_back_with_uefi_variables_that_name_a_file_is_refused_before_it_writes(home, mocker):
     xml = "<domain><name>web1</name><os><loader type='pflash'>/code</loader><nvram>/vars.qcow2</nvram></os></domain>"
-    backup, header = SimpleNamespace(guest=GUEST, id="ab12", at=2.0, disks={}), bytearray(b"QFI\xfb".ljust(104, b"\0"))
+    backup = SimpleNamespace(guest=GUEST, id="ab12", at=2.0, disks={})
+    header = bytearray(b"QFI\xfb".ljust(104, b"\0"))
     mocker.patch.object(home_disks.catalog, "find_backups", return_value=[backup])
     mocker.patch.object(home_disks.stored_disks, "read_definition", return_value=xml)
     mocker.patch.object(home_disks.stored_disks, "read_files", return_value={"nvram": header})
-    home.disks._find_disks, home.disks._list_own = lambda *_: [], lambda _guest: {}
+    home.disks._find_disks = lambda *_: []
+    home.disks._list_own = lambda _guest: {}
     assert home.disks.plan_write(GUEST, Absence(at=1.0), 2.0)
     header[15] = 1
     with pytest.raises(UserError, match="backup ab12 cannot be used: its UEFI variables are an image that names"):
@@ -98,7 +104,8 @@ def test_a_way_back_with_uefi_variables_that_name_a_file_is_refused_before_it_wr
 @pytest.mark.timeout(20)
 @pytest.mark.parametrize("is_copy", [False, True])
 def test_a_restic_that_hangs_on_the_other_site_is_ended_at_the_deadline(tmp_path, monkeypatch, is_copy):
-    host, program = Host(), tmp_path / "restic"
+    host = Host()
+    program = tmp_path / "restic"
     host.write(str(program), '#!/bin/sh\ncase "$*" in *version*) echo restic 0.14.0;; *) exec sleep 30;; esac\n', 0o755)
     monkeypatch.setattr("kvmha.tools.restic.process.PROGRAM", str(program))
     other, own = (Restic(host, str(tmp_path / name), os.devnull, cache=str(tmp_path)) for name in ("other", "own"))

@@ -32,7 +32,8 @@ def test_each_kind_of_missing_thing_has_its_own_remedy(mocker, missing, remedy):
 
 @pytest.mark.parametrize("is_running", [False, True])
 def test_a_guest_that_was_given_up_is_backed_up_once_it_is_started_by_hand(mocker, is_running):
-    standby, replica = mocker.MagicMock(), Replica(guest="web1", uuid=UUID, state="returning", stage="released")
+    standby = mocker.MagicMock()
+    replica = Replica(guest="web1", uuid=UUID, state="returning", stage="released")
     standby.read_state.return_value = SiteState(replicas={"web1": replica})
     standby.is_active.return_value = is_running
     mocker.patch.object(pull_maintenance.machine_backup, "is_due", return_value=True)

@@ -57,7 +57,8 @@ def test_no_step_of_a_switch_takes_a_damaged_record_for_an_empty_one(damaged):
 
 @pytest.mark.parametrize("is_running", [True, False])
 def test_a_removal_from_a_named_repository_knows_the_replicas_of_this_cluster(mocker, is_running):
-    host, replica = FixedCib(), Replica(guest="web1", uuid="u", backup="ab12")
+    host = FixedCib()
+    replica = Replica(guest="web1", uuid="u", backup="ab12")
     assert removal.read_pulled(host, has_cluster=False) == {}
     site_records.write(host.root, SiteState(replicas={"web1": replica}))
     host.write(CIB_FILE, CLUSTER if is_running else cib.format_tree(host.root))
@@ -86,7 +87,8 @@ def test_after_a_boot_the_last_backup_waits_for_the_cluster_but_not_for_ever(moc
     mocker.patch.object(last_backup.cib, "query_document", return_value=cib.load(CLUSTER.replace("db1", "web1")))
     assert (last_backup.check_last(FakeHost(), "web1"), gather.call_count) == ("n1", len(states))
     for pending, waited_s in (("Starting", last_backup.SETTLE_LIMIT_S), ("Migrating", 0)):
-        host, gather.side_effect = FakeHost(), lambda *_, pending=pending: snapshot(pending)
+        host = FakeHost()
+        gather.side_effect = lambda *_, pending=pending: snapshot(pending)
         begun = host.now()
         with pytest.raises(UserError, match=f"it is {pending.lower()}"):
             last_backup.check_last(host, "web1")

@@ -65,7 +65,8 @@ def exists(there: PlacementCluster, lost: tuple[str, ...]) -> bool:
     """Try everything: tell whether the guests of lost hosts can all be placed while the others stay."""
     homeless = [guest for guest in there.guests if guest.node in lost]
     hosts = [host for host in there.hosts if host.name not in lost]
-    kept_apart, together = find_separations(there), find_colocated(there)
+    kept_apart = find_separations(there)
+    together = find_colocated(there)
     for choice in product(hosts, repeat=len(homeless)):
         if any(any(static_reasons(guest, host)) for guest, host in zip(homeless, choice)):
             continue

@@ -122,7 +122,8 @@ def test_guests_that_must_be_together_move_together():
 def test_what_is_admitted_destroys_nothing_and_what_is_refused_would(seed):
     there = clusters.drawn(seed)
     chance = random.Random(seed)
-    guest, host = chance.choice(there.guests), chance.choice(there.hosts)
+    guest = chance.choice(there.guests)
+    host = chance.choice(there.hosts)
     acts = [move_guest(there, guest.name, host.name)]
     acts.append(with_guest(there, "new", chance.randint(1, 9), host.name))
     acts.append(there.replace(hosts=tuple(each for each in there.hosts if each is not host)))

@@ -27,8 +27,12 @@ class FakeDrbd:
         self.host = host
         self.is_loaded = True
         self.is_up = True
-        self.role, self.disk, self.suspended = "Secondary", "UpToDate", "no"
-        self.connection, self.peer_role, self.peer_disk = "Connected", "Secondary", "UpToDate"
+        self.role = "Secondary"
+        self.disk = "UpToDate"
+        self.suspended = "no"
+        self.connection = "Connected"
+        self.peer_role = "Secondary"
+        self.peer_disk = "UpToDate"
         self.replication = "Established"
         self.nine = ""
         """What DRBD 9 tells of the resource more."""
@@ -61,10 +65,16 @@ class FakeDrbd:
         self.ran = []
 
     def lose_peer(self):
-        self.connection, self.peer_role, self.peer_disk, self.replication = "Connecting", "Unknown", "DUnknown", "Off"
+        self.connection = "Connecting"
+        self.peer_role = "Unknown"
+        self.peer_disk = "DUnknown"
+        self.replication = "Off"
 
     def find_peer(self, role="Secondary", disk="UpToDate"):
-        self.connection, self.peer_role, self.peer_disk, self.replication = "Connected", role, disk, "Established"
+        self.connection = "Connected"
+        self.peer_role = role
+        self.peer_disk = disk
+        self.replication = "Established"
 
     # -------------------------------------------------------------------- commands
 
@@ -148,7 +158,10 @@ class FakeDrbd:
         if argv[-2] == "dump-xml":
             return self.dump or (1, "'r0' not defined in your config (for this host).\n")
         if argv[-2] in ("new-resource", "new-minor", "new-peer", "new-path", "peer-device-options", "attach"):
-            self.is_up, self.connection, self.peer_role, self.peer_disk = True, "StandAlone", "Unknown", "DUnknown"
+            self.is_up = True
+            self.connection = "StandAlone"
+            self.peer_role = "Unknown"
+            self.peer_disk = "DUnknown"
             return ""
         assert argv[-2] == "adjust", argv
         if self.adjust_fails:
@@ -181,9 +194,11 @@ class FakeDrbd:
             return 102, ""
         if self.cluster_hangs:
             return CommandTimeout
-        nodes, told = "", ""
+        nodes = ""
+        told = ""
         for name, state in self.cluster.items():
-            online, unclean = str(state == "online").lower(), str(state == "unclean").lower()
+            online = str(state == "online").lower()
+            unclean = str(state == "unclean").lower()
             nodes += f'<node name="{name}" online="{online}" unclean="{unclean}" standby="false"/>'
         for name, words in self.words.items():
             found = (f'<attribute name="{key}" value="{value}"/>' for key, value in words.items())

@@ -8,13 +8,15 @@ from kvmha import alert
 from kvmha.resources.drbd import before_resync, split_brain_mark
 
 ENVIRON = {"DRBD_RESOURCE": "r0", "DRBD_PEER": "n2", "DRBD_PEERS": "n2", "DRBD_CONF": "/etc/drbd.conf"}
-ACCOUNT, MARK = "/var/lib/kvmha/drbd/r0", "/var/lib/kvmha/drbd-split-brain/r0"
+ACCOUNT = "/var/lib/kvmha/drbd/r0"
+MARK = "/var/lib/kvmha/drbd-split-brain/r0"
 OWN = f"16BD152E83A22EB8:66389A5C7B517562:{'0' * 16}:{'0' * 16}:1:1:0:0:0:0:0\n"
 """As of a replica that was written without its peer."""
 NO_OWN = OWN.replace("66389A5C7B517562", "0" * 16)
 
-WROTE, SERVED = "parted Primary", "behind Secondary"
-"""What the two sides keep of each other: one promoted by hand beside the guest, and the one with the guest."""
+# What the two sides keep of each other: one promoted by hand beside the guest, and the one with the guest.
+WROTE = "parted Primary"
+SERVED = "behind Secondary"
 
 
 @pytest.fixture
@@ -91,7 +93,8 @@ def test_a_secondary_that_was_disconnected_by_hand_has_written_nothing(parted, h
 @pytest.mark.parametrize("words", [SERVED, "parted Primary"])
 def test_who_was_frozen_until_it_was_fenced_is_overwritten_after_its_start(act, parted, drbd, host, words):
     parted(words)
-    drbd.generation, drbd.is_up = NO_OWN, False
+    drbd.generation = NO_OWN
+    drbd.is_up = False
     assert act("start") == 0
     assert ("adjust", "r0") in drbd.orders("drbdadm")
     assert called(host, "target") == 0
@@ -102,7 +105,8 @@ def test_who_has_refused_a_copy_is_not_overwritten_after_its_next_start(act, par
     parted(words)
     assert called(host, "target") == 1
     drbd.lose_peer()
-    drbd.generation, drbd.is_up = NO_OWN, False
+    drbd.generation = NO_OWN
+    drbd.is_up = False
     assert act("start") == 0
     assert called(host, "target") == 1
 
@@ -110,7 +114,8 @@ def test_who_has_refused_a_copy_is_not_overwritten_after_its_next_start(act, par
 def test_a_copy_that_was_broken_off_goes_on(parted, drbd, host):
     drbd.disk = "Inconsistent"
     assert called(host, "target") == 0
-    drbd.disk, drbd.peer_disk = "UpToDate", "Inconsistent"
+    drbd.disk = "UpToDate"
+    drbd.peer_disk = "Inconsistent"
     assert called(host, "source") == 0
 
 
@@ -128,18 +133,21 @@ def test_a_call_that_does_not_say_what_it_is_about_copies_nothing(host, drbd, se
 
 def test_a_look_while_drbd_asks_leaves_the_account_as_it_was(act, parted, drbd, host):
     drbd.find_peer()
-    drbd.replication, drbd.peer_disk = "WFBitMapT", "Consistent"
+    drbd.replication = "WFBitMapT"
+    drbd.peer_disk = "Consistent"
     act("monitor")
     assert called(host, "target") == 1
 
 
 def test_who_is_frozen_and_gives_way_is_overwritten(act, drbd, host, known):
-    drbd.role, drbd.generation = "Primary", NO_OWN
+    drbd.role = "Primary"
+    drbd.generation = NO_OWN
     act("monitor")
     drbd.lose_peer()
     drbd.suspended = "fencing"
     act("monitor")
-    drbd.role, drbd.suspended = "Secondary", "no"
+    drbd.role = "Secondary"
+    drbd.suspended = "no"
     act("monitor")
     assert called(host, "target") == 0
 

@@ -24,8 +24,12 @@ class Device:
     """A DRBD 8.4 device with one peer."""
 
     def __init__(self, host: FakeHost) -> None:
-        self.role, self.peer_role, self.disk, self.peer_disk = "Secondary", "Secondary", "UpToDate", "UpToDate"
-        self.connection, self.is_up = "Connected", True
+        self.role = "Secondary"
+        self.peer_role = "Secondary"
+        self.disk = "UpToDate"
+        self.peer_disk = "UpToDate"
+        self.connection = "Connected"
+        self.is_up = True
         host.files["/proc/drbd"] = b"version: 8.4.11\n"
         host.files["/proc/sys/kernel/hostname"] = b"n1\n"
         host.files["/proc/sys/kernel/random/boot_id"] = b"boot\n"
@@ -168,7 +172,8 @@ def test_a_resource_that_is_down_is_stopped_and_its_mark_goes(host, device):
 
 
 def test_nothing_is_allowed_while_the_peer_is_behind_and_the_wait_ends_in_time(host, device, capfd):
-    device.role, device.peer_disk = "Primary", "Inconsistent"
+    device.role = "Primary"
+    device.peer_disk = "Inconsistent"
     begin = host.now()
     assert run(host, "migrate_to", timeout=60) == codes.ERR_GENERIC
     assert host.now() - begin < 60
@@ -178,13 +183,15 @@ def test_nothing_is_allowed_while_the_peer_is_behind_and_the_wait_ends_in_time(h
 
 
 def test_a_peer_that_comes_into_step_in_time_is_waited_for(host, device):
-    device.role, device.peer_disk = "Primary", "Inconsistent"
+    device.role = "Primary"
+    device.peer_disk = "Inconsistent"
     host.after(5.0, lambda: setattr(device, "peer_disk", "UpToDate"))
     assert run(host, "migrate_to") == codes.SUCCESS
 
 
 def test_a_target_that_is_not_promoted_leaves_no_window(host, device):
-    device.peer_role, device.refuses = "Primary", "State change failed: (-1) Multiple primaries not allowed by config"
+    device.peer_role = "Primary"
+    device.refuses = "State change failed: (-1) Multiple primaries not allowed by config"
     assert run(host, "migrate_from") == codes.ERR_GENERIC
     assert orders(host)[-1] == FORBID
     assert MARK not in host.files
@@ -216,7 +223,8 @@ def test_the_monitor_closes_what_no_move_needs(host, device, mark, role, peer_ro
     assert host.now() == 1000.0
     assert PROMOTION_WAIT_S < 900
     host.files[MARK] = mark
-    device.role, device.peer_role = role, peer_role
+    device.role = role
+    device.peer_role = peer_role
     assert run(host, "monitor", interval=10) == (codes.SUCCESS if role == "Primary" else codes.NOT_RUNNING)
     assert (orders(host) == [FORBID]) is is_closed
     assert (MARK not in host.files) is is_closed
@@ -231,11 +239,14 @@ def test_a_probe_closes_nothing(host, device):
 
 def test_sides_that_parted_in_the_window_are_connected_again(host, device):
     host.files[MARK] = b"target 1000.0\n"
-    device.role, device.connection, device.peer_role = "Primary", "StandAlone", "Unknown"
+    device.role = "Primary"
+    device.connection = "StandAlone"
+    device.peer_role = "Unknown"
     run(host, "monitor", interval=10)
     assert orders(host) == [CONNECT]
     assert MARK in host.files
-    device.connection, device.peer_role = "Connected", "Secondary"
+    device.connection = "Connected"
+    device.peer_role = "Secondary"
     run(host, "monitor", interval=10)
     assert MARK not in host.files
 
@@ -258,6 +269,7 @@ def test_a_device_whose_io_fails_is_failed(host, device, capfd):
 def test_start_promotes_with_the_guards_of_drbd(host, device, capfd):
     assert run(host, "start") == codes.SUCCESS
     assert device.role == "Primary"
-    device.role, device.connection = "Secondary", "Connecting"
+    device.role = "Secondary"
+    device.connection = "Connecting"
     assert run(host, "start", timeout=20) == codes.ERR_GENERIC
     assert "n2" in capfd.readouterr().err

@@ -29,13 +29,20 @@ class ScriptedNode:
 
     def __init__(self, host: FakeHost) -> None:
         self.host = host
-        self.online, self.unclean, self.promoted, self.quorum = True, False, False, True
-        self.role, self.disk, self.names, self.more = "Primary", "UpToDate", ("n1", "n2"), ""
+        self.online = True
+        self.unclean = False
+        self.promoted = False
+        self.quorum = True
+        self.role = "Primary"
+        self.disk = "UpToDate"
+        self.names = ("n1", "n2")
+        self.more = ""
         self.constraints: dict[str, str] = {}
         self.leaving = ""
         """The node that the right to write is moving away from, and has not been stopped on."""
         self.answers = self.is_whole = True
-        self.connection, self.peer_disk = "Connecting", "DUnknown"
+        self.connection = "Connecting"
+        self.peer_disk = "DUnknown"
         host.files["/proc/drbd"] = b"version: 8.4.11\n"
         host.files["/proc/sys/kernel/hostname"] = b"n1\n"
         host.files["/var/lib/kvmha/drbd/r1"] = b"node x Primary 1.0 0\npeer n2 equal Secondary 1.0 0\n"
@@ -74,7 +81,9 @@ class ScriptedNode:
 
     def shoot(self) -> str:
         assert self.constraints, "who shoots first has won first"
-        self.online, self.promoted, self.leaving = False, False, ""
+        self.online = False
+        self.promoted = False
+        self.leaving = ""
         return ""
 
     @property
@@ -106,7 +115,8 @@ class ScriptedNode:
         )
 
     def meets(self) -> None:
-        self.connection, self.peer_disk = "Connected", "UpToDate"
+        self.connection = "Connected"
+        self.peer_disk = "UpToDate"
 
     @property
     def events(self) -> str:
@@ -183,7 +193,8 @@ GONE_CLIENT = (
 
 def test_for_a_peer_without_a_disk_the_io_goes_on_at_once_and_no_cluster_is_asked(host, cluster):
     host.commands[drbd.events_argv("r1")] = GONE_CLIENT.format(role="Primary")
-    cluster.online, cluster.unclean = False, True
+    cluster.online = False
+    cluster.unclean = True
     begin = host.now()
     assert fence(host) == 4
     assert host.now() == begin
@@ -216,7 +227,8 @@ def test_a_peer_that_was_fenced_is_excluded_until_it_has_the_data_again(host, cl
 
 
 def test_the_io_waits_until_the_peer_has_been_fenced(host, cluster, requested):
-    cluster.online, cluster.unclean = False, True
+    cluster.online = False
+    cluster.unclean = True
     host.after(20.0, lambda: setattr(cluster, "unclean", False))
     begin = host.now()
     assert fence(host) == 7
@@ -226,14 +238,18 @@ def test_the_io_waits_until_the_peer_has_been_fenced(host, cluster, requested):
 
 @pytest.mark.parametrize("what", ["not-fenced", "no-quorum", "no-cluster"])
 def test_who_is_not_out_of_the_way_stays_in_it(host, cluster, what):
-    cluster.unclean, cluster.online = what == "not-fenced", what != "not-fenced"
-    cluster.quorum, cluster.answers = what != "no-quorum", what != "no-cluster"
+    cluster.unclean = what == "not-fenced"
+    cluster.online = what != "not-fenced"
+    cluster.quorum = what != "no-quorum"
+    cluster.answers = what != "no-cluster"
     assert fence(host) == 1
     assert cluster.constraints == {}
 
 
 def test_a_promotion_does_not_wait_that_long(host, cluster):
-    cluster.role, cluster.online, cluster.unclean = "Secondary", False, True
+    cluster.role = "Secondary"
+    cluster.online = False
+    cluster.unclean = True
     begin = host.now()
     assert fence(host, seconds=120) == 1
     assert host.now() - begin <= fence_peer.PROMOTION_LIMIT + 2
@@ -260,7 +276,8 @@ def test_own_data_that_are_not_current_fence_nobody(host, cluster):
 
 
 def test_a_replica_that_may_be_old_is_not_promoted_over_its_peer(host, cluster):
-    cluster.role, cluster.disk = "Secondary", "Consistent"
+    cluster.role = "Secondary"
+    cluster.disk = "Consistent"
     host.files["/var/lib/kvmha/drbd/r1"] = b"node x Secondary 1.0 0\npeer n2 ahead Primary 1.0 0\n"
     assert fence(host) == 5
 
@@ -529,7 +546,9 @@ def test_the_monitor_lets_frozen_io_go_on_once_the_peer_is_off(host, cluster):
 
 @pytest.mark.parametrize("what", ["not-fenced", "no-quorum", "no-cluster", "promoted"])
 def test_the_monitor_leaves_io_frozen_while_the_peer_may_be_running(host, cluster, what):
-    cluster.unclean, cluster.quorum, cluster.answers = what == "not-fenced", what != "no-quorum", what != "no-cluster"
+    cluster.unclean = what == "not-fenced"
+    cluster.quorum = what != "no-quorum"
+    cluster.answers = what != "no-cluster"
     cluster.promoted = what == "promoted"
     assert monitor(host, suspended_at=900) == codes.SUCCESS
     assert RESUME not in host.ran

@@ -15,7 +15,8 @@ from kvmha.resources.virtual_domain import drbd_disks, libvirt_hook
 from kvmha.tools.qemu import qemu_process
 from tests.unit.resources.drbd.test_bookkeeping import fill, make_read_only
 
-PLAIN_CLONE, UUID = {"clone_max": "2"}, "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
+PLAIN_CLONE = {"clone_max": "2"}
+UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 
 XML = f"""<domain><name>web1</name><uuid>{UUID}</uuid><metadata>
 <kvmha-guest:resource name="web1" uuid="{UUID}" drbd_resources="r0" source="n2"/></metadata></domain>"""
@@ -26,7 +27,9 @@ BOTH_VERSIONS = pytest.mark.parametrize("nine", ["", "may_promote:no promotion_s
 @pytest.fixture(autouse=True)
 def told(drbd, host, monkeypatch):
     """Return the attribute of the role by node; this one is n1."""
-    values, drbdadm, which = {}, drbd._drbdadm, host.which
+    values = {}
+    drbdadm = drbd._drbdadm
+    which = host.which
 
     def attrd_updater(argv):
         assert f"{HELD_ROLE_PREFIX}r0" in argv
@@ -43,7 +46,8 @@ def told(drbd, host, monkeypatch):
             return ""
         return drbdadm(argv)
 
-    drbd._attrd_updater, drbd._drbdadm = attrd_updater, allow
+    drbd._attrd_updater = attrd_updater
+    drbd._drbdadm = allow
     monkeypatch.setattr(host, "which", lambda name: name if name == "attrd_updater" else which(name))
     return values
 
@@ -156,7 +160,8 @@ def test_the_source_hears_of_the_target_before_that_can_write(host, drbd):
 @pytest.mark.parametrize("role", ["Secondary", "Primary"])
 @pytest.mark.usefixtures("source")
 def test_the_hook_refuses_replicas_that_are_not_in_step(host, drbd, told, capsys, role):
-    drbd.role, drbd.replication = role, "SyncTarget"
+    drbd.role = role
+    drbd.replication = "SyncTarget"
     assert call_hook(host, "migrate") == 1
     error = f"libvirt says: Hook script execution failed: unexpected exit status 1: {capsys.readouterr().err.strip()}"
     assert drbd_disks.explain_failure(error, "n1").startswith("n1: r0: cannot allow two primaries: volume 0 is not in")

@@ -75,7 +75,8 @@ ATTEMPT = "drbd {}: conn( StandAlone -> Unconnected ) \n"
     ],
 )
 def test_a_closed_connection_is_made_again_only_after_unequal_permissions(act, drbd, log, connected):
-    drbd.connection, drbd.kernel_log = "StandAlone", log
+    drbd.connection = "StandAlone"
+    drbd.kernel_log = log
     assert act("monitor") == 190
     assert [argv[-1] for argv in drbd.ran if "connect" in argv] == connected
 
@@ -105,7 +106,8 @@ def test_a_shortfall_is_only_running_where_that_is_wanted(act, drbd, reasons):
 
 
 def test_io_that_stays_suspended_is_a_failure_after_its_time(act, drbd, host, reasons):
-    drbd.role, drbd.suspended = "Primary", "user"
+    drbd.role = "Primary"
+    drbd.suspended = "user"
     assert act("monitor") == 191
     host.sleep(59)
     assert act("monitor") == 191
@@ -260,7 +262,8 @@ def test_it_never_decides_how_the_monitor_ends(act, drbd, logged):
     drbd.cluster_hangs = True
     assert act("monitor") == 0
     assert "cannot write the promotion score" in logged[-1]
-    drbd.cluster_hangs, drbd.cluster = False, None
+    drbd.cluster_hangs = False
+    drbd.cluster = None
     logged.clear()
     assert act("monitor") == 0
     assert logged == [], "without a cluster nobody wants it"
@@ -291,10 +294,13 @@ def test_drbd_9_bounds_it(act, drbd):
 @pytest.fixture
 def frozen(act, drbd, host):
     """A promoted replica that has lost the majority of its nodes; a stop would hang as its I/O does."""
-    drbd.nine, drbd.role = "may_promote:no promotion_score:10102", "Primary"
+    drbd.nine = "may_promote:no promotion_score:10102"
+    drbd.role = "Primary"
     act("monitor", meta=PLAIN)
     drbd.lose_peer()
-    drbd.nine, drbd.suspended, drbd.quorum = "may_promote:no promotion_score:0", "quorum", "no"
+    drbd.nine = "may_promote:no promotion_score:0"
+    drbd.suspended = "quorum"
+    drbd.quorum = "no"
     drbd.cluster["n2"] = "unclean"
     return drbd
 

@@ -20,7 +20,10 @@ PLAIN_CLONE = {"clone_max": "2"}
 
 def run_by_turns(host, seed, *actions):
     """Run actions side by side: before and after each command, chance decides which one continues."""
-    run, locks, paused, codes = host.run, set(), queue.Queue(), []
+    run = host.run
+    locks = set()
+    paused = queue.Queue()
+    codes = []
 
     def pause():
         turn = threading.Event()
@@ -49,7 +52,8 @@ def run_by_turns(host, seed, *actions):
     with pytest.MonkeyPatch.context() as patch:
         for name, double in {"run": run_command, "lock": lock, "unlock": locks.discard}.items():
             patch.setattr(host, name, double)
-        turns, chance = [], random.Random(seed)
+        turns = []
+        chance = random.Random(seed)
         for action in actions:
             threading.Thread(target=run_one, args=(action,), daemon=True).start()
             turns.append(paused.get())
@@ -137,7 +141,8 @@ def test_a_guest_keeps_its_node_while_its_disk_returns(failed_disk, act, drbd, h
 def test_a_score_that_was_taken_away_meanwhile_waits_too(failed_disk, act, drbd, host):
     scores_of_monitors(act, drbd, host, 3)
     host.write(dual_primary_mark("r1"), "source 0.0\n")
-    drbd.disk, drbd.role = "Attaching", "Secondary"
+    drbd.disk = "Attaching"
+    drbd.role = "Secondary"
     assert scores_of_monitors(act, drbd, host, 1) == [None]
     drbd.disk = "UpToDate"
     assert scores_of_monitors(act, drbd, host, 6) == [None] * 6
@@ -148,7 +153,8 @@ def test_a_score_that_was_taken_away_meanwhile_waits_too(failed_disk, act, drbd,
 def test_and_for_the_end_of_all_migrations_of_its_node(failed_disk, act, drbd, host):
     scores_of_monitors(act, drbd, host, 3)
     host.write(dual_primary_mark("r1"), "source 0.0\n")
-    drbd.disk, drbd.role = "UpToDate", "Secondary"
+    drbd.disk = "UpToDate"
+    drbd.role = "Secondary"
     assert scores_of_monitors(act, drbd, host, 6) == ["10"] * 6
     host.remove(dual_primary_mark("r1"))
     assert scores_of_monitors(act, drbd, host, 3) == ["10", "10", "10000"]

@@ -243,7 +243,8 @@ class TestPromote:
         assert act("promote") == 0
 
     def test_a_peer_that_is_back_before_its_fencing_counts_has_not_gone_on(self, act, failover, host, reasons):
-        failover.cluster["n2"], failover.fenced["n2"] = "unclean", ""
+        failover.cluster["n2"] = "unclean"
+        failover.fenced["n2"] = ""
         act("monitor")
         host.sleep(40)
         failover.cluster["n2"] = "online"
@@ -459,7 +460,8 @@ class TestDemote:
 
     def test_a_kernel_that_does_not_know_force_says_so(self, act, primary, host, reasons):
         primary.holder_leaves_at = host.now() + 1000.0
-        primary.nine, primary.takes_force = "may_promote:no promotion_score:10102", False
+        primary.nine = "may_promote:no promotion_score:10102"
+        primary.takes_force = False
         assert act("demote", force_demote="true") == 1
         assert "not even by force" in reasons[-1]
 
@@ -481,7 +483,8 @@ class TestStop:
         assert not [argv for argv in drbd.ran if argv[0].startswith("drbd")]
 
     def test_it_needs_no_configuration(self, act, drbd):
-        drbd.role, drbd.dump = "Primary", ""
+        drbd.role = "Primary"
+        drbd.dump = ""
         assert act("stop") == 0
         assert not drbd.is_up
 
@@ -492,7 +495,8 @@ class TestStop:
         assert host.now() - 1000.0 < 30.0
 
     def test_what_is_held_open_is_1_with_a_name(self, act, drbd, host, reasons):
-        drbd.role, drbd.holder_leaves_at = "Primary", host.now() + 1000.0
+        drbd.role = "Primary"
+        drbd.holder_leaves_at = host.now() + 1000.0
         host.files["/proc/swaps"] = b"Filename Type Size Used Priority\n/dev/drbd0 partition 1 0 -2\n"
         assert act("stop") == 1
         assert reasons == ["r0: cannot demote: held open by swap"]

@@ -70,7 +70,8 @@ def test_a_transition_that_does_something_else_is_looked_at(notify, drbd, nodes)
 
 @pytest.mark.parametrize(("disk", "cluster"), [("Inconsistent", {"n2": "unclean"}), ("UpToDate", None)])
 def test_without_current_data_or_an_answer_of_the_cluster_the_score_is_updated(notify, drbd, disk, cluster):
-    drbd.disk, drbd.cluster = disk, cluster
+    drbd.disk = disk
+    drbd.cluster = cluster
     notify("pre-demote")
     drbd.lose_peer()
     assert "crm_attribute" in notify("post-demote")
@@ -80,7 +81,8 @@ def test_the_promotion_still_refuses_data_that_became_outdated_meanwhile(notify,
     drbd.cluster["n2"] = "unclean"
     notify("pre-demote")
     drbd.lose_peer()
-    drbd.disk, drbd.cluster["n2"] = "Outdated", "off"
+    drbd.disk = "Outdated"
+    drbd.cluster["n2"] = "off"
     notify("post-demote")
     assert act("promote") == 1
     assert (drbd.role, SCORE in drbd.attributes) == ("Secondary", False)

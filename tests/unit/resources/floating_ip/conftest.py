@@ -12,7 +12,8 @@ from kvmha.resources.floating_ip import FloatingIP, announce
 from kvmha.tools.network import rtnetlink
 from kvmha.tools.network.neighbour import AddressClaim
 
-VIP, VIP6 = "10.77.0.100", "2001:db8::100"
+VIP = "10.77.0.100"
+VIP6 = "2001:db8::100"
 MAC = bytes.fromhex("0200000000aa")
 
 
@@ -133,7 +134,8 @@ class FakePort:
     def __init__(self, network, link):
         if network.deaf:
             raise network.deaf
-        self.network, self.link = network, link
+        self.network = network
+        self.link = link
         self.asked = set()
 
     def announce(self, address):

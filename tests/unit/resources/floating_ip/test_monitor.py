@@ -7,7 +7,8 @@ import pytest
 from kvmha.ocf import codes
 from kvmha.policy.network_links import DAD_FAILED, TENTATIVE
 
-VIP, VIP6 = "10.77.0.100", "2001:db8::100"
+VIP = "10.77.0.100"
+VIP6 = "2001:db8::100"
 STATE = "/run/kvmha/FloatingIP/vip"
 
 

@@ -11,7 +11,8 @@ from kvmha.tools.network import service_probe
 from kvmha.tools.network.neighbour import AddressClaim
 from tests.unit.resources.floating_ip.conftest import FakePort
 
-VIP, VIP6 = "10.77.0.100", "2001:db8::100"
+VIP = "10.77.0.100"
+VIP6 = "2001:db8::100"
 STRANGER = "02:00:00:00:00:99"
 STATE = "/run/kvmha/FloatingIP/vip"
 
@@ -180,7 +181,8 @@ def test_an_owner_that_answers_while_the_address_is_added_is_not_disturbed(host,
 
 @pytest.mark.parametrize("wait_ms", [1, 5, 20, 1000])
 def test_the_address_is_announced_after_the_whole_wait(host, network, call, monkeypatch, wait_ms):
-    begun, times = host.clock, []
+    begun = host.clock
+    times = []
     monkeypatch.setattr(FakePort, "announce", lambda _port, _address: times.append(host.clock - begun))
     assert call("start", duplicate_wait=str(wait_ms)) == 0
     assert times[0] == pytest.approx(wait_ms / 1000, abs=1e-5)

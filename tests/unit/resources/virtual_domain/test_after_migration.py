@@ -15,7 +15,9 @@ from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.unit.resources.virtual_domain.calls import CONFIG, UUID, definition
 from tests.unit.resources.virtual_domain.test_migrate_to import N2, Peer, call
 
-MAC, ADDRESS, PROBE = "52:54:00:00:00:07", "192.0.2.7", "/etc/kvmha/probes/web1"
+MAC = "52:54:00:00:00:07"
+ADDRESS = "192.0.2.7"
+PROBE = "/etc/kvmha/probes/web1"
 AGENT = 900
 
 
@@ -33,7 +35,9 @@ class Network:
     """What answers from outside, in the place of real sockets."""
 
     def __init__(self, host, monkeypatch) -> None:
-        self.host, self.is_cut, self.reaches = host, False, lambda: True
+        self.host = host
+        self.is_cut = False
+        self.reaches = lambda: True
         monkeypatch.setattr(guest_observer, "find_cards", lambda host, pid: ("card",))
         monkeypatch.setattr(guest_observer, "has_uplinks", lambda cards: not self.is_cut)
         monkeypatch.setattr(guest_observer, "observe_here", self.observe)
@@ -147,7 +151,8 @@ def test_a_guest_that_is_rescued_from_a_dead_bridge_is_not_called_back(host, net
 
 @pytest.mark.usefixtures("moving")
 def test_a_node_whose_own_network_is_cut_says_nothing_of_the_guest(host, network, alerts, log):
-    network.reaches, network.is_cut = lambda: False, True
+    network.reaches = lambda: False
+    network.is_cut = True
     check(host)
     assert log == ["web1: not checked: the network of this node is cut"]
     assert alerts == []
@@ -170,7 +175,8 @@ def test_the_check_of_a_guest_that_stays_ends_with_the_agent(host, libvirt, netw
 
 
 def test_migrate_to_starts_it_as_a_service_of_its_own_and_does_not_wait(host, libvirt, monkeypatch):
-    host.files[CONFIG], host.files[PROGRAM] = definition().encode(), b""
+    host.files[CONFIG] = definition().encode()
+    host.files[PROGRAM] = b""
     libvirt.elsewhere[N2] = Peer(host)
     libvirt.run_guest()
     started = []

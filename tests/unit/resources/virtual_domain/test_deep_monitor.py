@@ -19,7 +19,8 @@ UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 CONFIG = "/etc/kvmha/guests/web1.xml"
 STATUS = f"{STATUS_FOLDER}/web1.xml"
 RESUMED = "/run/kvmha/VirtualDomain-resumed/web1"
-DISK, OTHER_DISK = "/var/lib/images/web1", "/dev/vg/data"
+DISK = "/var/lib/images/web1"
+OTHER_DISK = "/dev/vg/data"
 
 
 def live(agent="connected"):
@@ -93,7 +94,9 @@ def press(host, full="25.00"):
 @pytest.mark.parametrize("depth", [0, 10, 20])
 def test_a_state_is_judged_as_its_parameter_says(host, libvirt, guest, reason, name, state, why, word, code, depth):
     libvirt.put_state(guest, state, why)
-    libvirt.agent, libvirt.failed_disks, host.commands[dd(DISK)] = SILENT, ("vda",), ""
+    libvirt.agent = SILENT
+    libvirt.failed_disks = ("vda",)
+    host.commands[dd(DISK)] = ""
     assert Monitor(host, depth, **{name: word}).code == code
     assert bool(reason()) is (code != codes.SUCCESS)
     host.files.pop(STATUS)
@@ -146,7 +149,8 @@ def stopped(host, libvirt, guest, monkeypatch):
     """Have a guest that an I/O error of its first disk paused, and a storage that can be read again."""
     libvirt.put_state(guest, "paused", "ioerror")
     libvirt.failed_disks = ("vda",)
-    host.commands[dd(DISK)], host.commands[crm_mon.ARGV] = "", (crm_mon.DISCONNECTED, "", "")
+    host.commands[dd(DISK)] = ""
+    host.commands[crm_mon.ARGV] = (crm_mon.DISCONNECTED, "", "")
     monkeypatch.setattr(alert, "send", lambda *_words, **_more: None)
     return guest
 
@@ -203,7 +207,8 @@ def test_a_storage_that_stays_away_keeps_the_guest_paused(host, libvirt, stopped
 
 def test_where_qemu_names_no_disk_all_that_have_a_path_are_read(host, libvirt, stopped):
     libvirt.failed_disks = ()
-    host.commands[dd(OTHER_DISK)], host.commands[("ceph", *health.LIST_POOLS)] = "", "[]"
+    host.commands[dd(OTHER_DISK)] = ""
+    host.commands[("ceph", *health.LIST_POOLS)] = "[]"
     assert Monitor(host, on_ioerror="resume").code == codes.DEGRADED
     assert host.ran[1:] == [dd(DISK), dd(OTHER_DISK)]
 
@@ -271,7 +276,8 @@ def test_a_guest_that_is_well_is_well_in_silence(host, libvirt, guest, reason, a
 
 
 def test_depth_0_asks_nobody(host, libvirt, guest):
-    libvirt.agent, libvirt.qemu = SILENT, SILENT
+    libvirt.agent = SILENT
+    libvirt.qemu = SILENT
     assert Monitor(host, monitor_scripts="/usr/bin/check").code == codes.SUCCESS
     assert (libvirt.calls, host.ran) == ([], [])
 
@@ -298,7 +304,8 @@ def test_a_process_that_libvirt_does_not_know_is_a_failure(host, libvirt, guest,
 
 
 def test_libvirts_own_word_on_the_state_counts(host, libvirt, guest, reason):
-    guest.state, guest.reason = "paused", "watchdog"
+    guest.state = "paused"
+    guest.reason = "watchdog"
     assert Monitor(host, 10).code == codes.ERR_GENERIC
     assert reason() == "web1 is paused by its watchdog"
 
@@ -342,16 +349,20 @@ def test_an_agent_that_left_while_it_was_asked_is_no_trouble(host, libvirt, gues
 
 @pytest.mark.parametrize("agent", ["disconnected", ""])
 def test_a_qemu_that_does_not_answer_is_degraded_without_any_agent(host, libvirt, guest, reason, agent):
-    guest.xml, libvirt.qemu = live(agent), SILENT
+    guest.xml = live(agent)
+    libvirt.qemu = SILENT
     assert Monitor(host, 10, on_agent_silent="failed").code == codes.DEGRADED
     assert reason() == "web1: QEMU does not answer libvirt"
 
 
 # -------------------------------------------------------------------------- depth 20
 
-ONE, TWO, THREE = "/usr/lib/check/one", "/usr/lib/check/two", "/usr/lib/check/three"
+ONE = "/usr/lib/check/one"
+TWO = "/usr/lib/check/two"
+THREE = "/usr/lib/check/three"
 ALL = f"{ONE} {TWO} {THREE}"
-ATTRIBUTE, NOW = ("attrd_updater", "--private", "--name", "kvmha-restarts-web1"), 1_800_000_000
+ATTRIBUTE = ("attrd_updater", "--private", "--name", "kvmha-restarts-web1")
+NOW = 1_800_000_000
 
 
 @pytest.fixture

@@ -41,7 +41,8 @@ def test_a_backup_is_left_alone_where_that_is_wanted(host, libvirt, guest, capfd
 
 @pytest.mark.parametrize("trouble", ["", REFUSES])
 def test_a_backup_that_does_not_end_keeps_the_guest(host, libvirt, guest, trouble, capfd):
-    guest.job, libvirt.abort_works = "backup", False
+    guest.job = "backup"
+    libvirt.abort_works = False
     libvirt.trouble["abort_job"] = trouble
     begun = host.clock
     assert move(host) == codes.ERR_GENERIC
@@ -80,7 +81,8 @@ def test_a_commit_of_a_disk_is_waited_for_and_not_for_ever(host, libvirt, guest,
     ("job", "block_jobs", "message"), [("save", {}, "a save"), ("", {"vda": "copy"}, "a block job of vda")]
 )
 def test_what_does_not_end_by_itself_is_said_at_once(host, libvirt, guest, job, block_jobs, message, capfd):
-    guest.job, guest.block_jobs = job, block_jobs
+    guest.job = job
+    guest.block_jobs = block_jobs
     begun = host.clock
     assert move(host) == codes.ERR_GENERIC
     assert reason(capfd) == f"web1: cannot migrate to n2: {message} is under way"

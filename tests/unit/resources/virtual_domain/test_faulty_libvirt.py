@@ -526,7 +526,8 @@ def test_a_guest_whose_processors_stand_still_is_not_asked(host, libvirt, state,
 
 def test_a_destroy_that_fails_is_followed_by_signals_and_proof(host, libvirt):
     guest = libvirt.run_guest()
-    libvirt.acpi, libvirt.destroy_works = None, False
+    libvirt.acpi = None
+    libvirt.destroy_works = False
     host.deaf[guest.pid] = {SIGTERM}
     assert Called(host, "stop").code == codes.SUCCESS
     assert [signal for _, signal in host.killed] == [SIGTERM, SIGKILL]
@@ -572,7 +573,8 @@ def test_a_process_that_survives_everything_is_a_failed_stop(host, libvirt, capf
 def test_a_libvirt_that_notices_the_end_late_is_waited_for(host, libvirt, lag, acpi):
     # QEMU's process is gone before libvirt has seen its monitor close and has cleaned up, hook scripts included.
     libvirt.run_guest()
-    libvirt.lag, libvirt.acpi = lag, acpi
+    libvirt.lag = lag
+    libvirt.acpi = acpi
     stop = Called(host, "stop")
     assert stop.code == codes.SUCCESS
 
@@ -676,8 +678,11 @@ def test_stop_never_succeeds_while_the_guest_has_a_process(
     monkeypatch.setattr("kvmha.ocf.report.Report.log", lambda self, text, warning=False: None)
     guest = libvirt.run_guest()
     libvirt.trouble = {method: kind for method, kind in trouble.items() if kind}
-    libvirt.acpi, libvirt.destroy_works, libvirt.lag = acpi, destroy_works, lag
-    host.deaf[guest.pid], guest.is_moving = deaf, is_moving
+    libvirt.acpi = acpi
+    libvirt.destroy_works = destroy_works
+    libvirt.lag = lag
+    host.deaf[guest.pid] = deaf
+    guest.is_moving = is_moving
     host.files[CONFIG] = config
     if status:
         libvirt.put_state(guest, *status)

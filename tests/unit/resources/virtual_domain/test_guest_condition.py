@@ -18,7 +18,8 @@ class Libvirt:
     """A guest whose clock is half a minute ahead, and whose agent takes its time."""
 
     def __init__(self, host, seconds) -> None:
-        self.host, self.seconds = host, seconds
+        self.host = host
+        self.seconds = seconds
 
     def counters(self, guest):
         return object()
@@ -45,7 +46,8 @@ def test_a_slow_answer_says_nothing_of_the_clock(monkeypatch, seconds, offset_s)
 @pytest.mark.parametrize("left_behind", [None, "<domain><cpu mode='host-model'/></domain>"], ids=["nothing", "defined"])
 @pytest.mark.parametrize("answers", [0, 1, 2])
 def test_a_guest_that_leaves_soon_is_known_as_it_ran_or_not_at_all(answers, left_behind):
-    host, runs = FakeHost(), iter([True] * answers)
+    host = FakeHost()
+    runs = iter([True] * answers)
     libvirt = Libvirt(host, 0.0)
     libvirt.counters = lambda guest: object() if next(runs, False) else None
     libvirt.live_definition = lambda guest: XML if next(runs, False) else left_behind

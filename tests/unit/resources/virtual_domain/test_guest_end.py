@@ -19,7 +19,8 @@ def orders(host, libvirt, monkeypatch):
     host.files[CONFIG] = f"<domain type='kvm'><name>web1</name><uuid>{UUID}</uuid></domain>".encode()
     assert call(host, "start") == codes.SUCCESS
     libvirt.end(libvirt.guests[0])
-    host.files["/run/libvirtd.pid"], given = b"61", []
+    host.files["/run/libvirtd.pid"] = b"61"
+    given = []
     monkeypatch.setattr(guest_end, "_order_stop", lambda _agent: given.append("stop") or "")
     return given
 

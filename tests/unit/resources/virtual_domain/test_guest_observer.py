@@ -11,7 +11,8 @@ from kvmha.tools.network import link_frames, neighbour, rtnetlink
 from kvmha.tools.network.neighbour import AddressClaim
 from tests.fakes import FakeHost
 
-MAC, OTHER = "52:54:00:00:00:07", "52:54:00:00:00:08"
+MAC = "52:54:00:00:00:07"
+OTHER = "52:54:00:00:00:08"
 BRIDGE = Link(index=3, name="br0", kind="bridge", mac=bytes(6))
 CARD = GuestCard(mac=MAC, port="vnet0", bridge=BRIDGE, uplinks=())
 

@@ -16,7 +16,8 @@ from kvmha.tools.network import ss
 from tests.fakes import HANGS, LOST, REFUSES, UNREACHABLE, FakeHost, FakeLibvirt
 from tests.unit.resources.virtual_domain.calls import CONFIG, REMEMBERED, UUID, definition, reason
 
-N1, N2 = "qemu+tcp://n1/system", "qemu+tcp://n2/system"
+N1 = "qemu+tcp://n1/system"
+N2 = "qemu+tcp://n2/system"
 
 
 class Peer(FakeLibvirt):
@@ -24,7 +25,9 @@ class Peer(FakeLibvirt):
 
     def __init__(self, host: FakeHost) -> None:
         own = FakeHost()
-        own.now, own.sleep, own.after = host.now, host.sleep, host.after
+        own.now = host.now
+        own.sleep = host.sleep
+        own.after = host.after
         super().__init__(own)
 
 
@@ -61,7 +64,8 @@ def executes(libvirt):
 # ----------------------------------------------------------------------------- what an earlier move left
 
 ORDER_ON_ITS_WAY = "0 5749 192.0.2.1:58630 192.0.2.2:16509\n"
-LOOK, END = ss.orphaned_connections_argv("n2", 16509), ss.kill_orphaned_connections_argv("n2", 16509)
+LOOK = ss.orphaned_connections_argv("n2", 16509)
+END = ss.kill_orphaned_connections_argv("n2", 16509)
 
 
 def test_an_order_of_an_earlier_move_that_is_on_its_way_is_ended_first(host, libvirt, target, log):
@@ -172,7 +176,8 @@ def test_a_guest_whose_process_stays_behind_has_not_moved(host, libvirt, target,
 
 def test_a_move_that_ended_while_it_was_to_be_aborted_is_a_success_if_the_guest_runs_there(host, libvirt, target):
     libvirt.run_guest()
-    libvirt.migration, libvirt.abort_works = 106.0, False
+    libvirt.migration = 106.0
+    libvirt.abort_works = False
     assert call(host, "migrate_to") == codes.SUCCESS
     assert (executes(target), host.processes) == (True, {})
 
@@ -275,7 +280,8 @@ def test_a_move_that_does_not_end_is_aborted_before_the_deadline(host, libvirt, 
 @pytest.mark.parametrize("trouble", [HANGS, UNREACHABLE, REFUSES, None])
 def test_a_move_that_could_not_be_aborted_is_not_called_aborted(host, libvirt, target, trouble, capfd):
     guest = libvirt.run_guest()
-    libvirt.migration, libvirt.abort_works = None, False
+    libvirt.migration = None
+    libvirt.abort_works = False
     if trouble:
         libvirt.trouble["abort_job"] = libvirt.trouble["job"] = trouble
     assert call(host, "migrate_to") == codes.ERR_GENERIC
@@ -301,7 +307,8 @@ def hand_over(libvirt, *, here, there, error=LibvirtError):
     libvirt.hand_over = fail
 
 
-RESUMED_HERE, LEFT_HERE = ("running", "migration canceled"), ("paused", "migration")
+RESUMED_HERE = ("running", "migration canceled")
+LEFT_HERE = ("paused", "migration")
 
 
 def test_a_guest_that_libvirt_resumed_runs_on_once_the_target_says_that_it_has_none(host, libvirt, target, capfd):
@@ -596,7 +603,8 @@ def test_an_answer_that_did_not_come_is_not_an_abort(host, libvirt, target, capf
     def silence(guest, there):
         raise LibvirtSilent("at qemu:///system did not answer within 103 s")
 
-    libvirt.hand_over, libvirt.abort_works = silence, False
+    libvirt.hand_over = silence
+    libvirt.abort_works = False
     assert call(host, "migrate_to", migrate_options="--p2p") == codes.ERR_GENERIC
     assert "may still be under way" in reason(capfd)
     assert "PEER2PEER" in libvirt.orders[0].flags

@@ -23,7 +23,9 @@ def target(host, libvirt) -> FakeLibvirt:
     """Return the libvirt of n2, whose answers cost our time."""
     host.files[CONFIG] = definition().encode()
     own = FakeHost()
-    own.now, own.sleep, own.after = host.now, host.sleep, host.after
+    own.now = host.now
+    own.sleep = host.sleep
+    own.after = host.after
     libvirt.elsewhere[N2] = FakeLibvirt(own)
     return libvirt.elsewhere[N2]
 
@@ -54,7 +56,8 @@ def silent(seconds):
 
 def test_a_guest_that_writes_too_fast_gets_its_whole_pause_and_not_more_and_stays(host, libvirt, target, capfd):
     guest = libvirt.run_guest()
-    libvirt.migration, libvirt.course = None, endless
+    libvirt.migration = None
+    libvirt.course = endless
     assert move(host, migration_downtime="1000") == codes.ERR_GENERIC
     assert (libvirt.orders[0].downtime_ms, libvirt.downtimes) == (350, [600, 1000])
     assert (guest.state, guest.is_moving, target.guests) == ("running", False, [])
@@ -80,7 +83,8 @@ def test_the_processor_time_that_a_migration_takes_from_the_guest_is_counted(hos
 
 def test_where_post_copy_is_allowed_such_a_guest_goes_over(host, libvirt, target):
     libvirt.run_guest()
-    libvirt.migration, libvirt.course = None, endless
+    libvirt.migration = None
+    libvirt.course = endless
     assert move(host, migration_mode="hybrid") == codes.SUCCESS
     assert (libvirt.calls.count("start_post_copy"), "abort_job" in libvirt.calls) == (1, False)
     assert [guest.state for guest in target.guests] == ["running"]
@@ -99,7 +103,8 @@ def test_a_guest_that_has_gone_over_is_not_called_back(host, libvirt, target, ca
 
 def test_a_path_on_which_nothing_moves_any_more_is_given_up(host, libvirt, target, capfd):
     libvirt.run_guest()
-    libvirt.migration, libvirt.course = None, silent
+    libvirt.migration = None
+    libvirt.course = silent
     begun = host.clock
     assert move(host, timeout=600.0) == codes.ERR_GENERIC
     assert "was aborted, and the guest runs on here: nothing was sent for 120 s" in reason(capfd)
@@ -110,14 +115,16 @@ def test_a_path_on_which_nothing_moves_any_more_is_given_up(host, libvirt, targe
 @pytest.mark.parametrize("method", ["progress", "set_max_downtime", "start_post_copy", "abort_job"])
 def test_a_libvirt_that_does_not_do_what_is_due_does_not_make_it_late(host, libvirt, target, method, trouble):
     libvirt.run_guest()
-    libvirt.migration, libvirt.course = None, endless
+    libvirt.migration = None
+    libvirt.course = endless
     libvirt.trouble[method] = trouble
     move(host, migration_mode="hybrid")
 
 
 def test_a_refused_step_is_taken_at_the_next_look(host, libvirt, target):
     libvirt.run_guest()
-    libvirt.migration, libvirt.course = 60.0, endless
+    libvirt.migration = 60.0
+    libvirt.course = endless
     libvirt.trouble["set_max_downtime"] = REFUSES
     host.after(20.0, libvirt.trouble.clear)
     assert move(host) == codes.SUCCESS

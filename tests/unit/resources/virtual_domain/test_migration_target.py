@@ -48,7 +48,8 @@ def history(host) -> History:
 @pytest.fixture
 def lost(host, libvirt, target, history):
     """Have the target die some seconds after the move has begun, and be fenced a moment later."""
-    libvirt.migration, libvirt.waits_for_target = None, True
+    libvirt.migration = None
+    libvirt.waits_for_target = True
 
     def lose(at):
         host.after(at, lambda: target.trouble.update({"": UNREACHABLE}))
@@ -137,7 +138,8 @@ def test_fencings_of_old_and_of_other_nodes_say_nothing(host, libvirt, target, h
 
 def test_a_path_that_is_cut_before_any_memory_has_flowed_is_given_up(host, libvirt, target, capfd):
     libvirt.run_guest()
-    libvirt.migration, libvirt.waits_for_target = None, True
+    libvirt.migration = None
+    libvirt.waits_for_target = True
     host.after(2.0, lambda: target.trouble.update({"": HANGS}))
     begun = host.clock
     assert move(host, timeout=LONG) == codes.ERR_GENERIC
@@ -154,7 +156,8 @@ def test_a_target_that_takes_minutes_to_make_room_is_waited_for(host, libvirt, t
 def test_the_last_word_of_a_target_is_not_waited_for_until_the_deadline(host, libvirt, target, capfd):
     """The move was aborted for its silence, and the order to drop the copy is on a path that is cut."""
     libvirt.run_guest()
-    libvirt.migration, libvirt.waits_for_target = None, True
+    libvirt.migration = None
+    libvirt.waits_for_target = True
     libvirt.course = lambda seconds: endless(min(seconds, 5.0))
     host.after(5.0, lambda: target.trouble.update({"": HANGS}))
     begun = host.clock
@@ -165,7 +168,8 @@ def test_the_last_word_of_a_target_is_not_waited_for_until_the_deadline(host, li
 
 def test_a_move_that_libvirt_leads_is_waited_for_as_it_would_go_on_alone(host, libvirt, target, capfd):
     libvirt.run_guest()
-    libvirt.migration, libvirt.waits_for_target = None, True
+    libvirt.migration = None
+    libvirt.waits_for_target = True
     libvirt.course = lambda seconds: endless(min(seconds, 5.0))
     host.after(5.0, lambda: target.trouble.update({"": HANGS}))
     begun = host.clock
@@ -175,7 +179,9 @@ def test_a_move_that_libvirt_leads_is_waited_for_as_it_would_go_on_alone(host, l
 
 def test_a_target_that_is_fenced_after_the_move_was_aborted_is_not_waited_for_either(host, libvirt, target, history):
     guest = libvirt.run_guest()
-    libvirt.migration, libvirt.waits_for_target, libvirt.abort_works = None, True, False
+    libvirt.migration = None
+    libvirt.waits_for_target = True
+    libvirt.abort_works = False
     libvirt.course = lambda seconds: endless(min(seconds, 5.0))
     host.after(121.0, lambda: target.trouble.update({"": HANGS}))
     host.after(126.5, lambda: libvirt.put_state(guest, "paused", "migration"))

@@ -23,7 +23,10 @@ from tests.unit.resources.virtual_domain.test_migrate_to import target
 
 __all__ = ["target"]
 
-BASE, OVERLAY, COPY, OTHER = "/srv/vm/web1.qcow2", "/srv/vm/web1.backup1", "/ssd/web1.qcow2", "/srv/new.qcow2"
+BASE = "/srv/vm/web1.qcow2"
+OVERLAY = "/srv/vm/web1.backup1"
+COPY = "/ssd/web1.qcow2"
+OTHER = "/srv/new.qcow2"
 DRAFTS = [f"/run/kvmha/cib-{os.getpid()}-{label}.xml" for label in ("before", "after")]
 PATCH = ("cibadmin", "--patch", "--xml-pipe")
 

@@ -9,7 +9,9 @@ from kvmha.tools.qemu.qemu_process import STATUS_FOLDER, parse_disks
 from tests.fakes import HANGS, FakeLibvirt
 from tests.unit.resources.virtual_domain.calls import CONFIG, REMEMBERED, UUID, call, definition, reason
 
-BASE, OVERLAY, COPY = "/srv/vm/web1.qcow2", "/srv/vm/web1.backup1", "/ssd/web1.qcow2"
+BASE = "/srv/vm/web1.qcow2"
+OVERLAY = "/srv/vm/web1.backup1"
+COPY = "/ssd/web1.qcow2"
 
 
 def disk(target="vda", path=BASE, more="", device="disk", kind="file", source=""):
@@ -168,7 +170,8 @@ def test_a_healthy_guest_is_compared_once(host, started, run, monkeypatch):
 
 def image(backing, *, is_written=True):
     """Return a qcow2 image with the first table behind its header."""
-    name, table = backing.encode(), 512
+    name = backing.encode()
+    table = 512
     numbers = [(3, 4), (112 if name else 0, 8), (len(name), 4), (16, 4), (1 << 26, 8), (0, 4), (1, 4), (table, 8)]
     head = b"QFI\xfb" + b"".join(number.to_bytes(size, "big") for number, size in numbers)
     return (head.ljust(112, b"\0") + name).ljust(table, b"\0") + (b"\x80" if is_written else b"\0").ljust(8, b"\0")

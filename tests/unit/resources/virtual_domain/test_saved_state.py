@@ -16,7 +16,9 @@ CHANGED = definition(more="<!-- a device more, by virsh -->")
 SYNC = ("csync2", "-x", CONFIG)
 KEEPING = pytest.mark.parametrize("keep", [{"save_config_on_stop": "1"}, {"sync_config_on_stop": "1"}])
 FOLDER = "/srv/states"
-STATE, DRAFT, CLAIMED = f"{FOLDER}/web1.state", f"{FOLDER}/web1.state.new", f"{FOLDER}/web1.state.restoring"
+STATE = f"{FOLDER}/web1.state"
+DRAFT = f"{FOLDER}/web1.state.new"
+CLAIMED = f"{FOLDER}/web1.state.restoring"
 SNAPSHOT = {"config": CONFIG, "snapshot": FOLDER}
 WHOLE = b"LibvirtQemudSave" + definition().encode()
 
@@ -145,7 +147,8 @@ def test_a_csync2_that_is_missing_is_told_before_a_start(host, libvirt, monkeypa
 
 
 def test_a_rewritten_file_keeps_its_mode_and_its_links(tmp_path):
-    real, link = tmp_path / "real.xml", tmp_path / "web1.xml"
+    real = tmp_path / "real.xml"
+    link = tmp_path / "web1.xml"
     real.write_text("old")
     real.chmod(0o640)
     link.symlink_to(real)

@@ -31,7 +31,9 @@ from tests.unit.resources.virtual_domain.test_deep_monitor import (  # noqa: F40
     reason,
 )
 
-PROBE, FAILED, DEGRADED = "tcp://10.0.0.9:80", codes.ERR_GENERIC, codes.DEGRADED
+PROBE = "tcp://10.0.0.9:80"
+FAILED = codes.ERR_GENERIC
+DEGRADED = codes.DEGRADED
 
 
 @pytest.fixture
@@ -45,7 +47,10 @@ class Service:
     """It refuses, until a test says otherwise. Its timeout is 20 s."""
 
     def __init__(self, host, libvirt, running):
-        self.host, self.libvirt, self.guest, self.error = host, libvirt, running, errno.ECONNREFUSED
+        self.host = host
+        self.libvirt = libvirt
+        self.guest = running
+        self.error = errno.ECONNREFUSED
 
     def ask(self, _service, _address, _timeout):
         if self.error:
@@ -61,7 +66,8 @@ class Service:
 
     def restart(self):
         self.libvirt.end(self.guest)
-        xml, self.guest = self.guest.xml, self.libvirt.run_guest(pid=self.guest.pid + 1)
+        xml = self.guest.xml
+        self.guest = self.libvirt.run_guest(pid=self.guest.pid + 1)
         self.guest.xml = xml
 
 
@@ -71,7 +77,8 @@ def service(host, libvirt, guest, alerts, monkeypatch):  # noqa: F811
     monkeypatch.setattr(service_probe, "_probe", played.ask)
     monkeypatch.setattr(attrd_updater, "write", lambda *_arguments, **_options: None)
     host.commands[cib.query_argv()] = (102, "", "")
-    host.which, host.wall_clock = lambda _program: None, host.now
+    host.which = lambda _program: None
+    host.wall_clock = host.now
     return played
 
 
@@ -181,7 +188,8 @@ def paused(host, libvirt, guest, alerts):  # noqa: F811
     libvirt.put_state(guest, "paused", "ioerror")
     libvirt.failed_disks = ("vdb",)
     host.files[mountinfo.PATH] = b"20 1 0:5 / /dev rw - devtmpfs udev rw\n"
-    host.devices[OTHER_DISK], host.links["/sys/dev/block/253:4"] = (253, 4), "../../block/dm-4"
+    host.devices[OTHER_DISK] = (253, 4)
+    host.links["/sys/dev/block/253:4"] = "../../block/dm-4"
     names = {"dm-4/dm/name": b"vg-data\n", "dm-4/slaves/dm-2": b"", "dm-2/dm/name": b"vg-pool-tpool\n"}
     host.files.update({f"/sys/class/block/{path}": text for path, text in names.items()})
     host.commands[dmsetup.THIN_POOLS_ARGV] = POOL.format(20, "rw")
@@ -210,7 +218,9 @@ def test_a_failure_of_ssh_is_no_lost_storage(host, answer):
 
 
 def test_where_only_qemu_knows_of_the_room_it_repeats_its_write(host, libvirt, paused, reason):  # noqa: F811
-    libvirt.has_no_space, libvirt.storage_works, host.commands[dd(OTHER_DISK)] = True, False, ""
+    libvirt.has_no_space = True
+    libvirt.storage_works = False
+    host.commands[dd(OTHER_DISK)] = ""
     for _ in range(3):
         assert Monitor(host).code == DEGRADED
         assert reason() == f"web1 is paused: its storage {OTHER_DISK} is full"

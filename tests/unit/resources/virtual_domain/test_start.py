@@ -237,7 +237,8 @@ def test_a_start_that_finds_the_guest_clears_the_doubt(host, libvirt):
 
 # ------------------------------------------------------ the copy-on-write image
 
-BASE, IMAGE = "/images/base.img", "/etc/kvmha/guests/web1.qcow2"
+BASE = "/images/base.img"
+IMAGE = "/etc/kvmha/guests/web1.qcow2"
 INFO = ("qemu-img", "info", "-U", "--output=json", BASE)
 MAKE = ("qemu-img", "create", "-q", "-f", "qcow2", "-F", "raw", "-b", BASE, f"{IMAGE}.new")
 FILL = ("virt-copy-in", "-a", f"{IMAGE}.new", "/srv/a", "/srv/b", "/")

@@ -261,7 +261,8 @@ def state(name="n3", history="", **more):
     return f'<status><node_state uname="{name}" {given}>{op}</node_state></status>'
 
 
-STOPPED, STARTED = 'operation="stop" rc-code="0"', 'operation="start" rc-code="0"'
+STOPPED = 'operation="stop" rc-code="0"'
+STARTED = 'operation="start" rc-code="0"'
 AWAY = {
     "cut off": (state(expected="member", history=STOPPED), False),
     "never seen since the cluster began": ("<status/>", False),

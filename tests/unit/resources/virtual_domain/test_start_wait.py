@@ -16,9 +16,12 @@ from tests.fakes import REFUSES
 from tests.unit.fixed_cib import format_status
 from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, UUID, call, reason
 
-PROBE, OWN_PROBE = "/etc/kvmha/probes/db1", "/etc/kvmha/probes/web1"
+PROBE = "/etc/kvmha/probes/db1"
+OWN_PROBE = "/etc/kvmha/probes/web1"
 ATTRIBUTE = ("attrd_updater", "--private", "--name", "kvmha-waits-web1")
-PAUSED, BOOTED, RESUMED = ("paused", "user"), ("running", "booted"), ("running", "unpaused")
+PAUSED = ("paused", "user")
+BOOTED = ("running", "booted")
+RESUMED = ("running", "unpaused")
 
 CIB = f"""\
 <cib><configuration><resources>
@@ -34,8 +37,13 @@ class World:
     """web1 on n1, after a db1 that runs there and does not answer yet."""
 
     def __init__(self, host, libvirt):
-        self.host, self.libvirt, self.root = host, libvirt, cib.parse_tree(CIB)
-        self.is_answering, self.is_watched, self.watchers, self.published = False, False, 0, []
+        self.host = host
+        self.libvirt = libvirt
+        self.root = cib.parse_tree(CIB)
+        self.is_answering = False
+        self.is_watched = False
+        self.watchers = 0
+        self.published = []
         host.files[PROBE] = b""
         host.commands[cib.query_argv()] = lambda: cib.format_tree(self.root)
         host.commands[crm_mon.ARGV] = format_status({"db1": "n1", "web1": "n1"})
@@ -47,7 +55,8 @@ class World:
         host.lock = lambda path, timeout: None if "watcher" in path and self.is_watched else 1
 
     def _start_watcher(self, *_argv, **_how):
-        self.watchers, self.is_watched = self.watchers + 1, True
+        self.watchers = self.watchers + 1
+        self.is_watched = True
 
     def env(self, action, timeout=90.0, **params):
         params = {"config": CONFIG, "peer_check": "false", **params}
@@ -60,7 +69,8 @@ class World:
 
     def watch(self):
         """Run the watcher to its end, and return after how many seconds that was."""
-        began, self.is_watched = self.host.clock, False
+        began = self.host.clock
+        self.is_watched = False
         agent = VirtualDomain(self.env("wait", 600.0), self.host)
         start_wait.StartWait(agent, GuestIdentity(name="web1", uuid=UUID)).watch()
         return self.host.clock - began
@@ -185,7 +195,8 @@ def test_the_monitor_keeps_the_limit_beside_a_watcher_that_hangs(world, capfd):
 
 def test_a_monitor_keeps_its_time_when_the_probe_hangs(world):
     world.start()
-    world.is_watched, world.host.commands[PROBE,] = False, CommandTimeout
+    world.is_watched = False
+    world.host.commands[PROBE,] = CommandTimeout
     assert world.monitor(timeout=4.0) == codes.SUCCESS
 
 

@@ -44,7 +44,8 @@ def stock(host):
 
 
 def refuse_until(host, libvirt, seconds, message=LOCKED, before=lambda: None):
-    until, create = host.now() + seconds, libvirt.create
+    until = host.now() + seconds
+    create = libvirt.create
 
     def locked(xml, **more):
         if host.now() < until:
@@ -79,7 +80,8 @@ def test_nothing_else_is_waited_for(host, libvirt, path, message):
 
 
 def test_the_lock_of_swtpm_is_known_by_what_its_log_has_gained(host, libvirt):
-    path, line = start_locks.TPM_LOG.format("web1"), b"SWTPM_NVRAM_Lock_Dir: Could not lock access to lockfile\n"
+    path = start_locks.TPM_LOG.format("web1")
+    line = b"SWTPM_NVRAM_Lock_Dir: Could not lock access to lockfile\n"
     host.files[path] = line
     refuse_until(host, libvirt, 30, "TPM result for CMD_INIT: 0x9 operation failed")
     assert call(host, "start", timeout=150) == codes.ERR_GENERIC
@@ -89,7 +91,9 @@ def test_the_lock_of_swtpm_is_known_by_what_its_log_has_gained(host, libvirt):
 
 @pytest.mark.parametrize(("silent", "code"), [(set(), codes.SUCCESS), ({"/srv/shared"}, codes.ERR_GENERIC)])
 def test_a_file_that_waits_for_a_delegation_is_waited_for_and_a_lost_server_is_not(host, libvirt, silent, code):
-    host.files[IMAGE], host.silent_servers, begun = HANGS, silent, host.now()
+    host.files[IMAGE] = HANGS
+    host.silent_servers = silent
+    begun = host.now()
     if not silent:
         host.after(3.0, lambda: host.files.update({IMAGE: b""}))
     assert call(host, "start", timeout=150) == code
@@ -189,7 +193,8 @@ def test_a_guest_whose_server_is_away_is_reduced_until_it_is_back(host, libvirt,
     ("later", "code"), [("9 0 0 0 8 0 0 0 3", codes.SUCCESS), ("9 0 0 0 7 0 0 0 4", codes.DEGRADED)]
 )
 def test_a_device_stands_still_if_it_has_requests_and_ends_none(host, libvirt, later, code):
-    host.devices["/dev/vg/web1"], host.links["/sys/dev/block/253:3"] = (253, 3), "../../devices/virtual/block/dm-3"
+    host.devices["/dev/vg/web1"] = (253, 3)
+    host.links["/sys/dev/block/253:3"] = "../../devices/virtual/block/dm-3"
     host.write("/sys/class/block/dm-3/stat", "9 0 0 0 7 0 0 0 0")
     run_with(host, libvirt, "<source dev='/dev/vg/web1'/>")
     host.write("/sys/class/block/dm-3/stat", "9 0 0 0 7 0 0 0 3")

@@ -150,7 +150,9 @@ def test_a_libvirt_that_wakes_up_and_still_has_the_guest_is_waited_for(host, lib
 def test_a_guest_that_listens_to_nobody_is_down_before_the_deadline(
     host, libvirt, guest, timeout, agent, destroy_works
 ):
-    libvirt.acpi, libvirt.agent, libvirt.destroy_works = None, agent, destroy_works
+    libvirt.acpi = None
+    libvirt.agent = agent
+    libvirt.destroy_works = destroy_works
     host.deaf[guest.pid] = {SIGTERM}
     stop = Stop(host, timeout)
     assert stop.code == codes.SUCCESS
@@ -196,7 +198,8 @@ def test_an_agent_without_effect_alone_is_never_helped_by_the_button(host, libvi
 
 @pytest.mark.parametrize("agent", [None, 5.0])
 def test_a_guest_whose_definition_starts_it_again_stays_down(host, libvirt, guest, agent):
-    guest.restarts, libvirt.agent = True, agent
+    guest.restarts = True
+    libvirt.agent = agent
     stop = Stop(host)
     assert stop.code == codes.SUCCESS
     assert guest.ends_for_good
@@ -400,7 +403,8 @@ def test_start_refuses_a_mode_that_there_is_none(host, libvirt, capfd):
     "exe", ["/usr/bin/dash", "/usr/bin/bash (deleted)", "/usr/bin/grep", "/usr/bin/python3.11", "/usr/bin/vim.basic"]
 )
 def test_a_process_that_only_carries_the_arguments_is_left_alone(host, libvirt, exe):
-    host.processes[900], host.programs[900] = qemu_cmdline("web1", UUID), exe
+    host.processes[900] = qemu_cmdline("web1", UUID)
+    host.programs[900] = exe
     assert Stop(host).code == codes.SUCCESS
     assert not host.killed
     assert list(host.processes) == [900]
@@ -418,7 +422,8 @@ def test_a_process_that_only_carries_the_arguments_is_left_alone(host, libvirt, 
     ],
 )
 def test_whatever_may_be_qemu_is_the_guest(host, libvirt, exe):
-    host.processes[900], host.programs[900] = qemu_cmdline("web1", UUID), exe
+    host.processes[900] = qemu_cmdline("web1", UUID)
+    host.programs[900] = exe
     assert Stop(host).code == codes.SUCCESS
     assert not host.processes
 
@@ -439,7 +444,10 @@ class Monitor:
     PATH = "/var/lib/libvirt/qemu/domain-1-web1/monitor.sock"
 
     def __init__(self, host, libvirt, guest):
-        self.host, self.commands, self.state, self.off_after = host, [], "running", 3.0
+        self.host = host
+        self.commands = []
+        self.state = "running"
+        self.off_after = 3.0
         text = f"<domstatus state='running' reason='booted' pid='{guest.pid}'>\n<monitor path='{self.PATH}' type='u'/>"
         host.files[STATUS] = text.encode()
         host.sockets[self.PATH] = self.answer

@@ -23,20 +23,30 @@ SOURCES = {
         for protocol in ("rbd", "nbd", "iscsi")
     },
 }
-READS, LOST = (0, ""), (1, "read failed: Input/output error")
-NO_SSH, UNMOUNTED = (255, "root@n2: Permission denied (publickey)."), (1, "dd: No such file or directory")
+READS = (0, "")
+LOST = (1, "read failed: Input/output error")
+NO_SSH = (255, "root@n2: Permission denied (publickey).")
+UNMOUNTED = (1, "dd: No such file or directory")
 
 
 class Pair:
     """n1 runs the guest; ``reads`` is what each node meets on its disk."""
 
     def __init__(self, host, libvirt):
-        self.host, self.libvirt, self.alerts, self.pids = host, libvirt, [], itertools.count(734)
-        self.reads, self.n2, self.flags, self.asked = {"n1": READS, "n2": READS}, "", "hashpspool", []
-        host.run, host.name = self.run, lambda: "n1"
+        self.host = host
+        self.libvirt = libvirt
+        self.alerts = []
+        self.pids = itertools.count(734)
+        self.reads = {"n1": READS, "n2": READS}
+        self.n2 = ""
+        self.flags = "hashpspool"
+        self.asked = []
+        host.run = self.run
+        host.name = lambda: "n1"
 
     def start(self, kind):
-        self.guest, disk = self.libvirt.run_guest(pid=next(self.pids)), f"{SOURCES[kind]}<target dev='vda'/></disk>"
+        self.guest = self.libvirt.run_guest(pid=next(self.pids))
+        disk = f"{SOURCES[kind]}<target dev='vda'/></disk>"
         self.guest.xml = f"<domain><name>web1</name><devices>{disk}{live().rpartition('</disk>')[2]}"
         path = f"{STATUS_FOLDER}/web1.xml"
         head = self.host.read(path).partition("<domstatus ")[2].partition(">")[0]
@@ -46,12 +56,15 @@ class Pair:
 
     def pause(self, kind, elsewhere):
         self.start(kind)
-        self.reads, self.libvirt.storage_works = {"n1": LOST, "n2": elsewhere}, False
+        self.reads = {"n1": LOST, "n2": elsewhere}
+        self.libvirt.storage_works = False
         self.libvirt.failed_disks = ("vda",)
         self.libvirt.put_state(self.guest, "paused", "ioerror")
 
     def run(self, *argv, ok=(0,), **_more):
-        words, (rc, err), out = " ".join(argv), READS, ""
+        words = " ".join(argv)
+        (rc, err) = READS
+        out = ""
         if argv == crm_mon.ARGV:
             nodes = f'<node name="n1" online="true"/><node name="n2" online="true" {self.n2}/>'
             out = f"<pacemaker-result><summary><current_dc/></summary><nodes>{nodes}</nodes></pacemaker-result>"
@@ -94,7 +107,8 @@ def test_a_guest_stays_paused_unless_another_node_reads_its_disk(pair, capfd, ki
     assert pair.monitor(12, on_ioerror=mode) == [DEGRADED] * 12
     words = "is lost on all nodes" if elsewhere == LOST else "is not known to work on another node"
     assert (f"web1 is paused: its storage {words}" in capfd.readouterr().err, pair.alerts) == (True, ["storage-lost"])
-    pair.reads, pair.libvirt.storage_works = {"n1": READS, "n2": READS}, True
+    pair.reads = {"n1": READS, "n2": READS}
+    pair.libvirt.storage_works = True
     assert (pair.monitor(1, on_ioerror=mode), pair.guest.state) == ([DEGRADED], "running")
 
 
@@ -141,7 +155,8 @@ def test_a_guest_that_fails_on_such_a_storage_is_restarted_only_afterwards(pair,
     pair.libvirt.agent = SILENT
     pair.flags, pair.reads = fault, dict.fromkeys(pair.reads, LOST if fault == "lost" else READS)
     assert pair.ping(12) == [DEGRADED] * 12
-    pair.flags, pair.reads["n2"] = "", READS
+    pair.flags = ""
+    pair.reads["n2"] = READS
     assert pair.ping(6)[-1] == FAILED
 
 

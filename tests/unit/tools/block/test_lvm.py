@@ -33,10 +33,8 @@ def host():
 @pytest.mark.parametrize("seed", range(20))
 def test_each_sector_is_changed_or_unmapped_as_its_block_is(seed):
     chance = random.Random(seed)
-    kinds, count = (
-        chance.choices(["", "same", "different", "left_only", "right_only"], k=12),
-        chance.randrange(12 * 128),
-    )
+    kinds = chance.choices(["", "same", "different", "left_only", "right_only"], k=12)
+    count = chance.randrange(12 * 128)
     runs = [(kind, list(blocks)) for kind, blocks in itertools.groupby(range(12), kinds.__getitem__) if kind]
     diff = "".join(f'<{kind} begin="{blocks[0]}" length="{len(blocks)}"/>' for kind, blocks in runs)
     delta = lvm.parse_delta(f'<superblock data_block_size="128"><diff>{diff}</diff></superblock>', count * 512)

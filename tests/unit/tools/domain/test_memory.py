@@ -7,7 +7,8 @@ import pytest
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 
-MIB, GIB = 1024, 1024 * 1024
+MIB = 1024
+GIB = 1024 * 1024
 
 
 def needs(text):

@@ -83,8 +83,10 @@ def test_what_is_no_xml_is_refused():
         parse("<domain")
 
 
-NIC, DISK = "<interface type='bridge'>{}</interface>", "<disk type='file' device='disk'>{}</disk>"
-FIRST, SECOND = "<boot order='1'/>", "<boot order='2'/>"
+NIC = "<interface type='bridge'>{}</interface>"
+DISK = "<disk type='file' device='disk'>{}</disk>"
+FIRST = "<boot order='1'/>"
+SECOND = "<boot order='2'/>"
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,8 @@ from kvmha.firmware.paths import parse_paths
 from kvmha.tools.domain import new_machine, parse_tree
 from kvmha.tools.domain.disks import parse_hard_disks
 
-OLD, NEW = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01", "9d1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a02"
+OLD = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
+NEW = "9d1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a02"
 
 XML = f"""\
 <domain type='kvm'><name>origin</name><uuid>{OLD}</uuid><genid>{OLD}</genid><!-- the shop -->

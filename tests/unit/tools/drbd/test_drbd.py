@@ -136,7 +136,8 @@ def test_without_the_module_no_command_is_run():
 
 
 def test_orders_go_to_each_device_of_8_4_and_to_the_resource_of_9():
-    (old,), (new, _) = parse_events(EVENTS_84), parse_events(EVENTS_9)
+    (old,) = parse_events(EVENTS_84)
+    (new, _) = parse_events(EVENTS_9)
     assert commands.primary_argvs(old) == [("drbdsetup", "primary", "0"), ("drbdsetup", "primary", "1")]
     assert commands.secondary_argvs(new, force=True) == [("drbdsetup", "secondary", "r0", "--force")]
 

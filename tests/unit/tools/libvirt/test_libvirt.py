@@ -31,15 +31,23 @@ class Refusal(Exception):
 
     def __init__(self, code, part, text):
         super().__init__(text)
-        self.get_error_code, self.get_error_domain = lambda: code, lambda: part
+        self.get_error_code = lambda: code
+        self.get_error_domain = lambda: part
 
 
 class Binding(SimpleNamespace):
     """The constants of the binding that are looked at, with their numbers of virterror.h."""
 
-    VIR_ERR_INTERNAL_ERROR, VIR_ERR_NO_CONNECT, VIR_ERR_INVALID_CONN = 1, 5, 6
-    VIR_ERR_SYSTEM_ERROR, VIR_ERR_RPC, VIR_ERR_AUTH_UNAVAILABLE, VIR_ERR_NO_DOMAIN = 38, 39, 79, 42
-    VIR_FROM_RPC, VIR_FROM_QEMU, VIR_FROM_REMOTE = 7, 10, 13
+    VIR_ERR_INTERNAL_ERROR = 1
+    VIR_ERR_NO_CONNECT = 5
+    VIR_ERR_INVALID_CONN = 6
+    VIR_ERR_SYSTEM_ERROR = 38
+    VIR_ERR_RPC = 39
+    VIR_ERR_AUTH_UNAVAILABLE = 79
+    VIR_ERR_NO_DOMAIN = 42
+    VIR_FROM_RPC = 7
+    VIR_FROM_QEMU = 10
+    VIR_FROM_REMOTE = 13
     libvirtError = Refusal
 
 
@@ -147,7 +155,9 @@ def test_only_a_move_of_which_the_end_was_heard_was_refused(binding, here, there
     source = SimpleNamespace(isAlive=lambda: here, lookupByUUIDString=lambda _uuid: domain)
     ends = {"qemu:///system": source, "qemu+tcp://n2/system": SimpleNamespace(isAlive=lambda: there)}
     binding.open = ends.__getitem__
-    binding.VIR_MIGRATE_LIVE, binding.VIR_MIGRATE_PEER2PEER, binding.VIR_MIGRATE_ABORT_ON_ERROR = 1, 2, 4096
+    binding.VIR_MIGRATE_LIVE = 1
+    binding.VIR_MIGRATE_PEER2PEER = 2
+    binding.VIR_MIGRATE_ABORT_ON_ERROR = 4096
     with pytest.raises(LibvirtError) as caught:
         connection().migrate(GUEST, Migration(target_uri="qemu+tcp://n2/system"), timeout=10.0)
     assert caught.type is expected
@@ -199,7 +209,8 @@ def test_a_call_that_does_not_come_back_is_silence_and_its_connection_is_left_to
 
 def test_nobody_waits_for_a_connection_that_does_not_close(monkeypatch):
     """Over a dead link libvirt waits for the other end's answer to that for ever."""
-    link, closed = threading.Event(), threading.Event()
+    link = threading.Event()
+    closed = threading.Event()
 
     class Connect:
         def __del__(self):

@@ -40,7 +40,8 @@ def test_a_guest_at_rest_has_none(domain):
 
 
 def test_snapshots_block_jobs_and_a_move_are_seen(domain):
-    domain.snapshots, domain.stats = 2, {"type": 2, "operation": 5}
+    domain.snapshots = 2
+    domain.stats = {"type": 2, "operation": 5}
     domain.jobs["vda"] = {"type": 5, "bandwidth": 0, "cur": 1, "end": 2}
     assert asked() == MigrationBlockers(snapshots=2, busy_disks=("vda",), is_moving=True)
 
@@ -55,5 +56,6 @@ def test_a_backup_is_a_job_of_the_guest_and_a_copy_one_of_its_disk(domain):
 
 
 def test_of_a_guest_that_does_not_run_nothing_is_asked(domain):
-    domain.active, domain.snapshots = False, 2
+    domain.active = False
+    domain.snapshots = 2
     assert asked() == MigrationBlockers()

@@ -39,7 +39,9 @@ def guest(state, operation=None):
 
 
 def test_moves_are_counted_where_they_begin_and_where_they_arrive(monkeypatch):
-    running, comes, is_prepared = (1, 1), (3, 2), (3, 11)
+    running = (1, 1)
+    comes = (3, 2)
+    is_prepared = (3, 11)
     guests = [guest(running, 0), guest(running, 5), guest(running, 9), guest(comes), guest(is_prepared), guest(running)]
     connection = SimpleNamespace(isAlive=lambda: True, listAllDomains=lambda _flags: guests)
     binding = SimpleNamespace(open=lambda _uri: connection, libvirtError=ValueError, VIR_CONNECT_LIST_DOMAINS_ACTIVE=1)

@@ -8,7 +8,9 @@ import pytest
 
 from kvmha.tools.network import link_frames
 
-MAC, OTHER, ALL = bytes.fromhex("525400000007"), bytes.fromhex("525400000008"), b"\xff" * 6
+MAC = bytes.fromhex("525400000007")
+OTHER = bytes.fromhex("525400000008")
+ALL = b"\xff" * 6
 IPV4 = b"\x08\x00" + bytes(12) + socket.inet_aton("192.0.2.7") + socket.inet_aton("192.0.2.1")
 ARP = b"\x08\x06" + bytes(14) + socket.inet_aton("192.0.2.8") + bytes(10)
 

@@ -7,8 +7,10 @@ import pytest
 from kvmha.tools.network import neighbour
 from kvmha.tools.network.neighbour import AddressClaim
 
-MAC, OTHER = bytes.fromhex("0200000000aa"), bytes.fromhex("0200000000bb")
-VIP, NOBODY = bytes([10, 77, 0, 100]), bytes(4)
+MAC = bytes.fromhex("0200000000aa")
+OTHER = bytes.fromhex("0200000000bb")
+VIP = bytes([10, 77, 0, 100])
+NOBODY = bytes(4)
 VIP6 = bytes.fromhex("20010db8000000000000000000000100")
 
 

@@ -8,7 +8,8 @@ from kvmha.host import CommandFailed
 from kvmha.tools.pacemaker.crm_attribute import NO_CLUSTER, NO_SUCH, Attribute, is_no_cluster
 from tests.fakes import FakeHost
 
-SCORE, WORD = Attribute.promotion("drbd-r0:1"), Attribute.named("drbd-data-r0")
+SCORE = Attribute.promotion("drbd-r0:1")
+WORD = Attribute.named("drbd-data-r0")
 
 
 def test_an_instance_of_a_clone_shares_the_score_of_its_resource():

@@ -43,7 +43,8 @@ def test_a_guest_whose_first_monitor_reported_a_reduced_service_is_not_waited_fo
                          ids=["short", "long", "none", "no-answer"])  # fmt: skip
 def test_the_controller_tells_when_a_short_transition_has_ended(busy_s, rc, waited_s, is_idle):
     host = FakeHost()
-    host.which, begun = lambda program: program, host.now()
+    host.which = lambda program: program
+    begun = host.now()
 
     def answer():
         # The controller is idle for the transition-delay.

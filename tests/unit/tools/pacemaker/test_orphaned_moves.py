@@ -34,7 +34,8 @@ class ScriptedNode(FakeHost):
     def __init__(self, text, monkeypatch):
         super().__init__()
         self.commands.update({cib.query_argv(): text, crm_mon.ARGV: STATUS})
-        self.told, self.edits = [], []
+        self.told = []
+        self.edits = []
         monkeypatch.setattr(cib, "apply_edit", lambda _host, edit: self.edits.append(edit))
 
     def run(self, *argv, **options):
@@ -61,7 +62,8 @@ def test_the_constraint_of_a_killed_move_goes_and_an_administrator_s_stays(monke
     assert move_constraint.constrained_resources(root) == ()
     assert "on-fail" not in cib.format_tree(root)
     assert "cli-ban-web1-on-n3" in cib.format_tree(root)
-    first, refreshed = host.told[0], [words for words in host.told if "--refresh" in words]
+    first = host.told[0]
+    refreshed = [words for words in host.told if "--refresh" in words]
     assert first.startswith("crm_resource --wait"), "a guest that is half over is stopped where its constraint goes"
     assert [words.rpartition(" ")[2] for words in refreshed] == ["n2", "n1"], "the node that runs it comes last"
 

@@ -155,7 +155,8 @@ def test_two_identities_without_a_uuid_on_one_side_are_told_apart_by_name():
 
 
 def test_a_status_file_counts_only_with_its_process():
-    host, guest = FakeHost(), GuestIdentity(name="web1", uuid=UUID)
+    host = FakeHost()
+    guest = GuestIdentity(name="web1", uuid=UUID)
     host.files[f"{STATUS_FOLDER}/web1.xml"] = b"<domstatus state='running' reason='booted' pid='734'>"
     assert read_status(host, guest) is None
     host.processes[734] = ("/usr/bin/vim",)
@@ -211,7 +212,8 @@ def test_a_program_that_only_carries_arguments_is_not_qemu(exe):
 
 
 def test_a_carrier_counts_where_libvirt_noted_it_and_only_there():
-    host, guest = FakeHost(), GuestIdentity(name="web1", uuid=UUID)
+    host = FakeHost()
+    guest = GuestIdentity(name="web1", uuid=UUID)
     host.processes = {7: qemu_cmdline("web1", UUID), 8: qemu_cmdline("web1", UUID), 9: qemu_cmdline("web1", UUID)}
     host.programs = {7: "/usr/bin/dash", 8: "/usr/bin/dash"}
     assert (find_processes(host, guest), find_all_processes(host)) == ([9], [9])
@@ -231,7 +233,8 @@ def test_a_carrier_counts_where_libvirt_noted_it_and_only_there():
     ],
 )
 def test_a_process_that_is_ending_counts_until_it_has_let_go(process, is_here):
-    host, guest = FakeHost(), GuestIdentity(name="web1", uuid=UUID)
+    host = FakeHost()
+    guest = GuestIdentity(name="web1", uuid=UUID)
     host.files[f"{STATUS_FOLDER}/web1.xml"] = b"<domstatus state='running' reason='booted' pid='8'>"
     host.processes[8] = ()
     host.states[8] = process
@@ -239,7 +242,8 @@ def test_a_process_that_is_ending_counts_until_it_has_let_go(process, is_here):
 
 
 def test_the_number_of_a_process_that_ended_may_be_anothers():
-    host, guest = FakeHost(), GuestIdentity(name="web1", uuid=UUID)
+    host = FakeHost()
+    guest = GuestIdentity(name="web1", uuid=UUID)
     host.files[f"{STATUS_FOLDER}/web1.xml"] = b"<domstatus state='running' reason='booted' pid='8'>"
     host.processes[8] = ("/usr/bin/vim",)
     assert find_processes(host, guest) == []

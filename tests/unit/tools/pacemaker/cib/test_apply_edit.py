@@ -37,7 +37,9 @@ def host():
 
 def apply(host, before, joined_after=5.0, timeout=60.0):
     """Change the configuration, and return after how many seconds that was done."""
-    changed, began_at, after = [], host.clock, make_cib(MEMBER, MEMBER)
+    changed = []
+    began_at = host.clock
+    after = make_cib(MEMBER, MEMBER)
     host.commands["cibadmin", "--query"] = lambda: before if host.clock < began_at + joined_after else after
 
     def edit(root):

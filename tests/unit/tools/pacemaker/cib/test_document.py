@@ -17,7 +17,8 @@ def cib_text(resource: str) -> str:
 
 
 def test_a_text_is_parsed_once_while_its_document_is_held():
-    first, second = cib.load(cib_text("web1")), cib.load(cib_text("web2"))
+    first = cib.load(cib_text("web1"))
+    second = cib.load(cib_text("web2"))
     assert cib.load(cib_text("web1"), "another source") is first
     assert cib.parse(second.text) is second.records
 
