@@ -59,7 +59,7 @@ def switch_guests(args: argparse.Namespace, host: Host) -> int:
             return operation.end(_switch_lost(args, operation, report, standby.name, link.other, plan))
         guests = switch.check_switch(standby, link, args.guests, points)
         move = functools.partial(switch.switch_guest, standby, link, wait_s=args.wait, points=points)
-        ways_on = functools.partial(switch.format_ways_on, home=link.other)
+        ways_on = functools.partial(switch.format_switch_remedies, home=link.other)
         return operation.end(_move_each(operation, report, guests, move, standby.name, ways_on))
 
 

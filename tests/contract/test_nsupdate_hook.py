@@ -73,7 +73,7 @@ def look_up(node, name, kinds=("A", "AAAA")):
 
 def arrive(node, guest, site):
     """Have kvmha call the hook as after a switch, and return its error."""
-    arrived = arrival.welcome(
+    arrived = arrival.wait_for_arrival(
         node, site, SETTINGS, guest, lambda _guest: "n1", reason="planned", probe="", wait_s=0, say=print
     )
     return arrived.hook_error or ""

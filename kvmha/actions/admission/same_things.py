@@ -28,7 +28,7 @@ QUESTION = ("kvmha", "cluster", "facts", "--of-definition")
 TIMEOUT_S = 20.0
 
 
-class NodeThings(Record):
+class DisksAndSecrets(Record):
     """What a node has under the names in a definition; as the fields of GuestDefinition."""
 
     places: Mapping[str, str] = {}
@@ -37,11 +37,11 @@ class NodeThings(Record):
 
 def format_answer(host: Host, xml: str) -> str:
     """Return this node's answer to QUESTION. Raises DomainXmlError."""
-    return json.dumps(plain(_read_things(host, xml)))
+    return json.dumps(plain(_read_disks_and_secrets(host, xml)))
 
 
-def _read_things(host: Host, xml: str) -> NodeThings:
-    return NodeThings(places=read_places(host, xml), secrets=read_guest_secrets(host, xml))
+def _read_disks_and_secrets(host: Host, xml: str) -> DisksAndSecrets:
+    return DisksAndSecrets(places=read_places(host, xml), secrets=read_guest_secrets(host, xml))
 
 
 def find_objections(
@@ -61,8 +61,10 @@ def find_objections(
     ``planned`` are the disks that a pool is about to make.
     """
 
-    def read() -> tuple[NodeThings, NodeThings]:
-        return _read_things(host, xml), _read_things(host, previous) if previous else NodeThings()
+    def read() -> tuple[DisksAndSecrets, DisksAndSecrets]:
+        return _read_disks_and_secrets(host, xml), _read_disks_and_secrets(
+            host, previous
+        ) if previous else DisksAndSecrets()
 
     try:
         # A storage whose server is away never answers.
@@ -97,12 +99,14 @@ def find_objections(
             yield f"{name}: the secret {label} has another value on {node} than on {first} ({remedy})"
 
 
-def _query_nodes(access: NodeAccess, nodes: list[str], xml: str) -> dict[str, NodeThings]:
+def _query_nodes(access: NodeAccess, nodes: list[str], xml: str) -> dict[str, DisksAndSecrets]:
     """Return the answers of those nodes that give one; an older kvmha does not."""
 
-    def query(node: str) -> NodeThings:
-        return from_plain(NodeThings, json.loads(access.host_of(node).run(*QUESTION, given=xml, timeout=TIMEOUT_S).out))
+    def query(node: str) -> DisksAndSecrets:
+        return from_plain(
+            DisksAndSecrets, json.loads(access.host_of(node).run(*QUESTION, given=xml, timeout=TIMEOUT_S).out)
+        )
 
     calls = [functools.partial(query, node) for node in nodes]
     answers = access.host.call_in_parallel(calls, what="kvmha", timeout=TIMEOUT_S + 1.0) if calls else []
-    return {node: answer for node, answer in zip(nodes, answers) if isinstance(answer, NodeThings)}
+    return {node: answer for node, answer in zip(nodes, answers) if isinstance(answer, DisksAndSecrets)}

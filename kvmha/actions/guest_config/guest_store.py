@@ -235,7 +235,7 @@ class GuestStore:
             yield from safety.find_refused_options(self.host, (planned.guest,), before.records, after.records)
             yield from self.find_node_objections(planned, after, future_files)
         if planned.resource.differences and not is_admitted:
-            yield from self.find_lacks_of_room(planned, after, future_files)
+            yield from self.find_capacity_objections(planned, after, future_files)
         yield from safety.find_disturbed(self.host, name, before.text, after.text)
 
     def list_running(self, planned: GuestChange) -> list[str]:
@@ -281,7 +281,9 @@ class GuestStore:
             planned=future_files if planned.previous else (),
         )
 
-    def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:
+    def find_capacity_objections(
+        self, planned: GuestChange, after: Document, future_files: Collection[str]
+    ) -> Iterable[str]:
         """Return where a change would leave a guest without a node, now or after the loss of one."""
         change = room_check.ConfigurationChange(
             before=self.live.text,

@@ -66,7 +66,7 @@ def wait_in_cluster(host: Host, site: str, guest: str) -> str:
     return start.node
 
 
-def welcome(
+def wait_for_arrival(
     host: Host,
     site: str,
     settings: SiteSettings,

@@ -216,7 +216,7 @@ class ClusterStandby(Standby):
             for target, disk in replica.disks.items()
             if (more := _find_disk(pools, disk).size - disk.size) > 0
         )
-        return (*lost, *larger, *store.lacks_of_room)
+        return (*lost, *larger, *store.capacity_objections)
 
     def _options(self, *, is_dry_run: bool = False) -> ChangeOptions:
         return ChangeOptions(
@@ -356,10 +356,12 @@ class ClusterStandby(Standby):
 class _Trial(GuestStore):
     """The cluster, which would take a guest even if the loss of a node then left too little memory."""
 
-    lacks_of_room: tuple[str, ...] = ()
+    capacity_objections: tuple[str, ...] = ()
 
-    def find_lacks_of_room(self, planned: GuestChange, after: Document, future_files: Collection[str]) -> Iterable[str]:
-        self.lacks_of_room = tuple(super().find_lacks_of_room(planned, after, future_files))
+    def find_capacity_objections(
+        self, planned: GuestChange, after: Document, future_files: Collection[str]
+    ) -> Iterable[str]:
+        self.capacity_objections = tuple(super().find_capacity_objections(planned, after, future_files))
         return ()
 
     def refuse(self, objections: Sequence[str]) -> None:

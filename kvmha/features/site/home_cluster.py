@@ -279,7 +279,7 @@ class HomeCluster:
 
         cib.apply_edit(self.host, let_run)
         wait = functools.partial(arrival.wait_in_cluster, self.host, self.name)
-        return arrival.welcome(
+        return arrival.wait_for_arrival(
             self.host,
             self.name,
             self.settings,

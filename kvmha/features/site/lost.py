@@ -159,7 +159,7 @@ class LostSwitch:
         if earlier := self._points.check(replica):
             self._stored[replica.guest] = earlier
             return
-        stored = switch.read_whole(standby, replica.replace(backup=replica.next_backup or replica.backup))
+        stored = switch.read_complete_backup(standby, replica.replace(backup=replica.next_backup or replica.backup))
         for note in standby.check_start(replica, stored):
             standby.report(f"{replica.guest}: {note.removeprefix(f'{replica.guest}: ')}")
         self._stored[replica.guest] = stored
@@ -177,7 +177,10 @@ class LostSwitch:
             except (UserError, CommandError) as error:
                 failed.append(arrival.describe_failure(quote.guest, error))
         results: list[Arrival] = parallel.run_parallel(
-            *(functools.partial(switch.welcome, standby, each, self._stored[each.guest], wait_s) for each in started)
+            *(
+                functools.partial(switch.wait_for_arrival, standby, each, self._stored[each.guest], wait_s)
+                for each in started
+            )
         )
         for result in results:
             switch.record_served(standby, result)

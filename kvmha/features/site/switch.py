@@ -58,10 +58,10 @@ def open_home(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
     return reply.guests
 
 
-def read_whole(standby: Standby, replica: Replica) -> StoredGuest:
+def read_complete_backup(standby: Standby, replica: Replica) -> StoredGuest:
     """Return what a replica's backup has. Raises UserError if there is none."""
     if not replica.backup and replica.stage and standby.is_guest(replica):
-        # A way back has found other disks than those of the record. The guest has them, and starts from them.
+        # "site back" has cleared the record's backup, as the guest's disks differ from it. The guest keeps its disks.
         replica = replica.replace(backup=pull.find_last_id(standby, replica))
     if not replica.backup:
         raise UserError(
@@ -141,7 +141,7 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
         try:
             _refuse_given_up(replica)
             earlier = points.check(replica)
-            stored = earlier or read_whole(standby, replica)
+            stored = earlier or read_complete_backup(standby, replica)
             if name in waiting:
                 _check_at_home(link, guests, replica)
             if not earlier:
@@ -202,18 +202,18 @@ def switch_guest(
         replica = points.record(replica)
         if is_fetched := is_at_home(standby, replica):
             replica, stopped_at = _fetch(standby, link, replica, points)
-        with tell_ways_on(guest, link.other):
+        with advise_on_failure(guest, link.other):
             if replica.state == RETURNING:
                 replica = standby.update(guest, state=TAKEN)
             if not is_fetched:
                 replica = replica_checks.verify_after_loss(standby, pull.finish_update(standby, replica))
             replica = points.go_back(replica)
-            stored = read_whole(standby, replica)
+            stored = read_complete_backup(standby, replica)
             standby.start(replica, stored)
             standby.update(guest, state=TAKEN, stage=STARTED)
             if not is_fetched:
                 double_run.take_again(standby, link, standby.find(guest))
-            result = welcome(standby, replica, stored, wait_s)
+            result = wait_for_arrival(standby, replica, stored, wait_s)
             outage_s = None if stopped_at is None or result.error else standby.host.now() - stopped_at
             record_served(standby, result)
         return result.replace(outage_s=outage_s)
@@ -230,7 +230,7 @@ def _fetch(standby: Standby, link: Link, replica: Replica, points: EarlierPoints
         replica = _pull(standby, replica, link.request(BACK_UP, taken=(name_taken(replica),)).at)
         # Its definition may have changed since the last pull, and the guests before it have taken capacity.
         if not replica.point:
-            standby.check_start(replica, read_whole(standby, replica), needs_place=True)
+            standby.check_start(replica, read_complete_backup(standby, replica), needs_place=True)
         elif backup := points.find(replica):
             points.check_start(replica, backup, needs_place=True)
     replica = replica_checks.verify(standby, replica)
@@ -239,11 +239,11 @@ def _fetch(standby: Standby, link: Link, replica: Replica, points: EarlierPoints
         replica = standby.update(
             name, state=TAKING, turn=turn, stage="", is_after_loss=False, switched_at=standby.host.wall_clock()
         )
-    with tell_ways_on(name, link.other):
+    with advise_on_failure(name, link.other):
         listener = ReplicaListener(standby, replica)
         with_changes = is_running and listener.prepare()
         if is_running and not replica.point:
-            standby.prepare_start(replica, read_whole(standby, replica))
+            standby.prepare_start(replica, read_complete_backup(standby, replica))
         say(f"{name}: stopping at {link.other}, for its final backup")
         at = link.request(LEAVE, hear=listener.hear, taken=(name_taken(replica),), with_changes=with_changes).at
         return _pull(standby, replica, at, listener.written), listener.stopped_at if is_running else None
@@ -261,19 +261,19 @@ def _pull(standby: Standby, replica: Replica, at: float, sent: Replica | None = 
 
 
 @contextlib.contextmanager
-def tell_ways_on(guest: str, home: str) -> Iterator[None]:
+def advise_on_failure(guest: str, home: str) -> Iterator[None]:
     """Add to an error how to go on, once the guest may have been stopped."""
     try:
         yield
     except (UserError, CommandError) as error:
         raise SiteError(
             with_remedy(
-                f"{error}\n{guest}: its switch is not complete, and it may be down", format_ways_on(guest, home)
+                f"{error}\n{guest}: its switch is not complete, and it may be down", format_switch_remedies(guest, home)
             )
         ) from None
 
 
-def format_ways_on(guest: str, home: str) -> str:
+def format_switch_remedies(guest: str, home: str) -> str:
     """Return the two ways out of a switch that is not complete."""
     return (
         "to run it here, type "
@@ -283,9 +283,9 @@ def format_ways_on(guest: str, home: str) -> str:
     )
 
 
-def welcome(standby: Standby, replica: Replica, stored: StoredGuest, wait_s: float) -> Arrival:
+def wait_for_arrival(standby: Standby, replica: Replica, stored: StoredGuest, wait_s: float) -> Arrival:
     """Wait for a guest that was started here, with the hook and its service."""
-    return arrival.welcome(
+    return arrival.wait_for_arrival(
         standby.host,
         standby.name,
         standby.settings,

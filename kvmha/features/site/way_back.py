@@ -68,7 +68,7 @@ def check_back(standby: Standby, link: Link, names: Sequence[str], keep: str = "
             elif _has_run(standby, replica):
                 _check_return(standby, link, guests, replica, _choose(replica, keep))
             is_ordered = not names and bool(replica.backup)
-            priorities[replica.guest] = is_ordered and read_priority(switch.read_whole(standby, replica))
+            priorities[replica.guest] = is_ordered and read_priority(switch.read_complete_backup(standby, replica))
         except UserError as error:
             errors.append(str(error))
     if errors:
@@ -156,7 +156,7 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
             replica = _prepare(standby, link, replica, _choose(replica, keep))
             is_next = replica.stage != STOPPING
             listener = LastBackupListener(standby, guest)
-            with switch.tell_ways_on(guest, link.other):
+            with switch.advise_on_failure(guest, link.other):
                 replica = _release(standby, link, standby.update(guest, stage=STOPPING), listener, is_next=is_next)
             stopped_at = listener.stopped_at if is_next else None
         with _tell_way_on(guest, link.other):

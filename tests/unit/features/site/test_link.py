@@ -138,7 +138,7 @@ def test_a_hook_that_fails_is_reported_and_the_service_is_still_waited_for(monke
     monkeypatch.setattr(arrival, "log", lambda *_: None)
     host.commands.update({("/hook",): (1, "", "update refused"), ("/ask",): (1, "", "not yet")})
     host.after(answers_after, lambda: host.commands.update({("/ask",): ""}))
-    result = arrival.welcome(
+    result = arrival.wait_for_arrival(
         host, "lyon", settings, "web1", lambda _guest: "b1", reason=arrival.LOST, probe="/ask", wait_s=10, say=print
     )
     assert result.hook_error.endswith("update refused")
