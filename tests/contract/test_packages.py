@@ -224,6 +224,10 @@ def test_a_wheel_does_the_main_job_from_another_folder(pip_installation, tmp_pat
     assert "VirtualDomain" in (tmp_path / "out/cib.xml").read_text()
 
 
+def test_a_wheel_tells_type_checkers_that_it_has_annotations(pip_installation):
+    assert list(pip_installation.glob("lib/*/site-packages/kvmha/py.typed"))
+
+
 def test_a_wheel_has_agents_and_services_to_link(pip_installation, tmp_path):
     command = (pip_installation / "bin/kvmha", "install-agents", "--root", tmp_path)
     run(*command)

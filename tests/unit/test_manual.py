@@ -36,7 +36,7 @@ def anchors(text):
     return {site_pages.make_anchor(title) for title in titles}
 
 
-@pytest.mark.parametrize("page", [*PAGES, "CHANGELOG.md"])
+@pytest.mark.parametrize("page", [*PAGES, "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"])
 def test_every_link_leads_to_a_page_and_a_heading(page):
     broken = []
     for target in re.findall(r"\]\(([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", FENCE.sub("", read(page)))):
@@ -47,6 +47,14 @@ def test_every_link_leads_to_a_page_and_a_heading(page):
         if not path.is_file() or (anchor and anchor not in anchors(path.read_text())):
             broken.append(target)
     assert broken == []
+
+
+def test_the_pages_for_developers_name_folders_that_exist():
+    text = read("CONTRIBUTING.md") + typed_page.section(read("docs/development.md"), "Where things are")
+    places = [CHECKOUT, CHECKOUT / "kvmha", CHECKOUT / "tests"]
+    names = re.findall(r"(?:`|dev test )([a-z_]+/[a-z_/.]*)(?:`|\n)", text)
+    assert len(names) > 20
+    assert [name for name in names if not any((place / name).exists() for place in places)] == []
 
 
 def test_every_page_is_in_a_chapter_and_every_drawing_on_a_page():
