@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha import running_command
-from kvmha.remedy import Advice, Remedy, remedies_of, with_remedy
+from kvmha.remedy import Advice, Remedy, about, remedies_of, subject_of, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ def describe_error(error: BaseException) -> str:
     message = str(error)
     earlier = describe_error(error.__context__) if error.__context__ else ""
     quoted = Advice("", (remedy for remedy in remedies_of(earlier) if str(remedy) in message))
-    return quoted + message
+    return Advice(message, remedies_of(quoted, message), subject_of(message))
 
 
 def no_such(kind: str, name: str, names: Iterable[str], *, option: str = "") -> UserError:

@@ -62,11 +62,24 @@ class Process(Record):
 
 
 class CommandError(Exception):
-    """A command failed; the message names it, its exit code and its last words."""
+    """A command failed; the message names it, its exit code and its last words.
+
+    Where kvmha's own work has failed, ``argv`` is the subject with its colon: ``("web1:",)``.
+    """
+
+    problem = ""
+    """The message without the program or the subject."""
 
     def __init__(self, argv: tuple[str, ...], message: str) -> None:
-        super().__init__(_name_program(argv) + " " + message)
+        program = _name_program(argv)
+        if program.endswith(":"):
+            from kvmha.remedy import about
+
+            super().__init__(about(program[:-1], message))
+        else:
+            super().__init__(program + " " + message)
         self.argv = argv
+        self.problem = message
 
 
 class CommandMissing(CommandError):

@@ -1,10 +1,10 @@
-"""A remedy as a value, and the one place that prints it.
+"""The subject and the remedies of a message as values, and the one place that prints ``subject: problem (remedy)``.
 
-    raise UserError(f"{guest}: is running", advise(f"kvmha guest stop {guest}", "stops it"))
+    raise UserError(about(guest, "is running"), advise(f"kvmha guest stop {guest}", "stops it"))
 
-``advise`` returns a text that carries its remedy, so it fits wherever a message does: people read the text, and
-programs take ``remedies_of`` it. ``+``, ``str``, ``format``, ``join`` and ``with_remedy`` keep the remedies. An
-f-string and the other methods of ``str`` return the bare text.
+``about`` returns a text that carries its subject, and ``advise`` one that carries its remedy, so they fit wherever a
+message does: people read the text, and programs take ``subject_of`` and ``remedies_of`` it. ``+``, ``str``, ``format``,
+``join`` and ``with_remedy`` keep both. An f-string and the other methods of ``str`` return the bare text.
 """
 
 from __future__ import annotations
@@ -56,16 +56,18 @@ class Remedy(Record):
 
 
 class Advice(str):
-    """A text for people with the remedies that it names, in their order."""
+    """A text for people with the remedies that it names, in their order, and the subject that it begins with."""
 
-    __slots__ = ("remedies",)
+    __slots__ = ("remedies", "subject")
 
     remedies: tuple[Remedy, ...]
+    subject: str
 
-    def __new__(cls, text: str, remedies: Iterable[Remedy] = ()) -> Advice:
-        """Return the text with these remedies."""
+    def __new__(cls, text: str, remedies: Iterable[Remedy] = (), subject: str = "") -> Advice:
+        """Return the text with these remedies; only ``about`` writes a new subject."""
         advice = super().__new__(cls, text)
         advice.remedies = tuple(remedies)
+        advice.subject = subject
         return advice
 
     def __add__(self, other: str) -> str:
@@ -93,11 +95,34 @@ class Advice(str):
             )
             for remedy in self.remedies
         )
-        return Advice(fill(self), remedies)
+        return Advice(fill(self), remedies, fill(self.subject))
 
 
 def _is_field(word: str) -> bool:
     return word.startswith("{") and word.endswith("}") and word[1:-1].isidentifier()
+
+
+def about(subject: object, problem: str | BaseException) -> str:
+    """Return ``subject: problem``. The subject is a guest, a node, a file or an option."""
+    text = str(problem)
+    return Advice(f"{subject}: {text}", remedies_of(text), f"{subject}")
+
+
+def subject_of(text: str) -> str:
+    """Return the subject that ``about`` has given a text; empty for any other text."""
+    return text.subject if isinstance(text, Advice) else ""
+
+
+def without_subject(subject: str, message: str | BaseException) -> str:
+    """Return the bare text of a message for a place that names this subject already. Another subject stays."""
+    text = str(message)
+    start = len(about(subject, "")) if subject and subject_of(text) == subject else 0
+    return text[start:]
+
+
+def with_subject(subject: str, message: str | BaseException) -> str:
+    """Return a message that begins with this subject, once."""
+    return about(subject, without_subject(subject, message))
 
 
 def advise(
@@ -141,10 +166,12 @@ def _split(line: str) -> list[str]:
 
 
 def join(separator: str, texts: Iterable[str]) -> str:
-    """Join texts as ``str.join`` does, and keep their remedies."""
+    """Join texts as ``str.join`` does, and keep their remedies, and the subject of the first."""
     parts = tuple(texts)
+    text = separator.join(parts)
     remedies = remedies_of(*parts)
-    return Advice(separator.join(parts), remedies) if remedies else separator.join(parts)
+    subject = subject_of(parts[0]) if parts else ""
+    return Advice(text, remedies, subject) if remedies or subject else text
 
 
 def with_remedy(problem: str, *remedies: str) -> str:
