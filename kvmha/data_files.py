@@ -7,6 +7,7 @@ import sys
 import sysconfig
 
 from kvmha.errors import UserError
+from kvmha.remedy import about
 
 
 def find_folder(name: str) -> str:
@@ -18,4 +19,4 @@ def find_folder(name: str) -> str:
     for place in places:
         if os.path.isdir(place):
             return place
-    raise UserError(f"{name}: not found in {', '.join(dict.fromkeys(places))} (install kvmha again)")
+    raise UserError(about(name, f"not found in {', '.join(dict.fromkeys(places))} (install kvmha again)"))

@@ -13,7 +13,7 @@ from kvmha.errors import UserError
 from kvmha.nodes import own_name
 from kvmha.policy import decisions
 from kvmha.policy.decisions import Decision, UnreadableDecision, encode_value
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -156,7 +156,7 @@ def _read_file(host: Host, entry_id: str) -> Decision:
             raise UnreadableDecision("not a decision")
         return decisions.parse_decision(values)
     except (ValueError, OSError, RecursionError) as error:
-        raise UserError(f"{path}: cannot be read: {error}") from None
+        raise UserError(about(path, f"cannot be read: {error}")) from None
 
 
 def read_entries(host: Host) -> Iterator[Decision]:

@@ -44,9 +44,9 @@ def no_such(kind: str, name: str, names: Iterable[str], *, option: str = "") -> 
 
 def cannot_read(path: str, error: OSError, remedy: str = "") -> UserError:
     """Return the error for a file that cannot be read."""
-    return UserError(f"{path}: cannot read: {error.strerror}", remedy)
+    return UserError(about(path, f"cannot read: {error.strerror}"), remedy)
 
 
 def cannot_write(path: str, error: OSError) -> UserError:
     """Return the error for a file that cannot be written."""
-    return UserError(f"{path}: cannot write: {error.strerror}")
+    return UserError(about(path, f"cannot write: {error.strerror}"))

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import kvmha
 from kvmha.errors import UserError
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.libvirt import hook
 from kvmha.tools.linux.useradd import add_service_user
 from kvmha.tools.systemd import systemctl
@@ -73,8 +74,11 @@ def check_system_python(host: Host) -> None:
     if tuple(map(int, version)) < OLDEST_PYTHON:
         oldest = ".".join(map(str, OLDEST_PYTHON))
         raise UserError(
-            f"{SYSTEM_PYTHON}: version {'.'.join(version)}, and the agents need {oldest} or later (on SLES 15, install "
-            "the RPM that ./dev rpm builds)"
+            about(
+                SYSTEM_PYTHON,
+                f"version {'.'.join(version)}, and the agents need {oldest} or later (on SLES 15, install "
+                "the RPM that ./dev rpm builds)",
+            )
         )
 
 
@@ -229,7 +233,7 @@ def _check_foreign(links: Iterable[Path]) -> None:
     if foreign:
         names = " and ".join(map(str, foreign))
         remedy = "if a package has installed it, remove that package; if not, remove the file"
-        raise UserError(f"{names}: not made by kvmha install-agents, so nothing was changed ({remedy})")
+        raise UserError(about(names, f"not made by kvmha install-agents, so nothing was changed ({remedy})"))
 
 
 def _is_ours(link: Path) -> bool:
@@ -253,8 +257,11 @@ def shipped_files(kind: str) -> list[Path]:
     files = in_checkout or installed_files(f"share/kvmha/{kind}")
     if not files:
         raise UserError(
-            f"{LIBRARY}: this copy of kvmha has no {kind} to install (if it is from a Debian package, there is nothing "
-            "to do; if not, install kvmha with pip, or run python3 -m kvmha install-agents in a checkout)"
+            about(
+                LIBRARY,
+                f"this copy of kvmha has no {kind} to install (if it is from a Debian package, there is nothing "
+                "to do; if not, install kvmha with pip, or run python3 -m kvmha install-agents in a checkout)",
+            )
         )
     return files
 

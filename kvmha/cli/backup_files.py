@@ -16,6 +16,7 @@ from kvmha.features.restore import single_files
 from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.record import plain
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     import argparse
@@ -35,7 +36,7 @@ def get_files(args: argparse.Namespace, host: Host) -> int:
         print(f"{args.guest}: {format_backup(backup, host.wall_clock())}; {_show(system)}", file=sys.stderr)
         found = files.find(path)
         if not found:
-            raise UserError(f"{args.guest}: no such file or folder in this backup: {path}")
+            raise UserError(about(args.guest, f"no such file or folder in this backup: {path}"))
         if destination:
             _copy(args, host, files, found, destination)
         else:

@@ -11,6 +11,7 @@ from kvmha.cluster.description import backup_settings, cluster_yaml, site_yaml
 from kvmha.errors import UserError
 from kvmha.features.backup import maintenance
 from kvmha.features.backup.manual_removal import remove_backups
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     import argparse
@@ -47,7 +48,7 @@ def prune(args: argparse.Namespace, host: Host) -> int:
         backup_settings.from_description(cluster_yaml.read(host, args.file)) if known is None else known.settings
     )
     if described is None:
-        raise UserError(f"{args.file}: has no backup section (give the cluster.yaml of a cluster with backups)")
+        raise UserError(about(args.file, "has no backup section (give the cluster.yaml of a cluster with backups)"))
     old = maintenance.prune(host, read_settings(args, host, described), known, is_dry_run=args.dry_run)
     _print_removed(args, old)
     return 0

@@ -13,7 +13,7 @@ from kvmha.features.restore.restore_folder import restore_to_folder
 from kvmha.features.restore.restore_in_place import InPlaceOrder, RestoredDisks, restore_in_place
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.secret_names import hide_logins
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 
 if TYPE_CHECKING:
     import argparse
@@ -59,9 +59,9 @@ def _check_arguments(args: argparse.Namespace) -> None:
     of_old["--id"] = args.all and args.id is not None
     new, old = (next((word for word in words if words[word]), "") for words in (of_new, of_old))
     if new and old:
-        raise UserError(f"{old}: cannot be used with {new} (leave one of them out)")
+        raise UserError(about(old, f"cannot be used with {new} (leave one of them out)"))
     if new and new not in adding:
-        raise UserError(f"{new}: only for a guest that is added (give --add, --new NAME or --all)")
+        raise UserError(about(new, "only for a guest that is added (give --add, --new NAME or --all)"))
 
 
 def _write_folder(

@@ -13,7 +13,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests.disks import add, grow, move, overview, remove
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 if TYPE_CHECKING:
     import argparse
@@ -71,7 +71,7 @@ def _run_verb(args: argparse.Namespace, host: Host, options: ChangeOptions) -> D
         return move.cancel_move(host, args.guest, args.disk, options)
     if not args.pool:
         raise UserError(
-            f"{args.guest}: no pool given", "name the target pool", advise("kvmha pool list", "shows the pools")
+            about(args.guest, "no pool given"), "name the target pool", advise("kvmha pool list", "shows the pools")
         )
     if not 0 <= args.bandwidth <= MOST_MIB_S:
         raise UserError(f"--bandwidth: not valid: {args.bandwidth} (expected MiB/s, such as 100)")

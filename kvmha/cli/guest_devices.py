@@ -13,6 +13,7 @@ from kvmha.cli.output import print_progress, print_table, start_report
 from kvmha.errors import UserError
 from kvmha.features.guests import cdrom, details, nic, overview
 from kvmha.record import plain
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     import argparse
@@ -24,9 +25,9 @@ if TYPE_CHECKING:
 def change_medium(args: argparse.Namespace, host: Host) -> int:
     """Insert an image, or eject the medium."""
     if bool(args.image) == args.eject:
-        raise UserError(f"{args.guest}: give either an image, or --eject")
+        raise UserError(about(args.guest, "give either an image, or --eject"))
     if args.eject and args.boot_once:
-        raise UserError(f"{args.guest}: --boot-once cannot be used with --eject (name the image to boot from)")
+        raise UserError(about(args.guest, "--boot-once cannot be used with --eject (name the image to boot from)"))
     report = start_report(args)
     change = cdrom.change_medium(
         host,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kvmha.cli.arguments import add_change_options
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 if TYPE_CHECKING:
     import argparse
@@ -56,7 +56,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         changes = change(host, root, ocf, is_dry_run=args.dry_run, report=report.step)
     except PermissionError as error:
         raise UserError(
-            f"{error.filename}: permission denied", "run " + advise("kvmha install-agents") + " as root"
+            about(error.filename, "permission denied"), "run " + advise("kvmha install-agents") + " as root"
         ) from None
     report.finish(linked=changes.linked, removed=changes.removed, copied=changes.copied)
     return 0

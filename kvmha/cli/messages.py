@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.nodes import own_name
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -19,7 +20,7 @@ def own_node(host: Host, nodes: Iterable[str]) -> str:
     names = tuple(nodes)
     name = own_name(host, names)
     if name not in names:
-        raise UserError(f"{name}: this host is not a node of the cluster (nodes: {', '.join(names)})")
+        raise UserError(about(name, f"this host is not a node of the cluster (nodes: {', '.join(names)})"))
     return name
 
 

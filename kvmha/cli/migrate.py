@@ -24,7 +24,7 @@ from kvmha.policy import migration_devices
 from kvmha.policy.claims import MIGRATE
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 if TYPE_CHECKING:
     from kvmha.actions.command_frame.frame import Operation
@@ -63,7 +63,7 @@ def _migrate(args: argparse.Namespace, host: Host, target: str | None, operation
     context.measures_path = args.measure_path
     guest = context.guest(args.guest)
     if target and (context.check_node(target),) == guest.nodes:
-        raise UserError(f"{guest.name}: already runs on {target}")
+        raise UserError(about(guest.name, f"already runs on {target}"))
     is_forced = args.override and not args.dry_run
     plan = plan_migration(
         context, guest, target, may_be_cold=args.cold, copies_disks=args.copy_disks, is_forced=is_forced

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.features.apply import host_ports
+from kvmha.remedy import about
 
 
 def print_answer(targets: str) -> int:
@@ -11,5 +12,7 @@ def print_answer(targets: str) -> int:
     try:
         print(host_ports.answer(targets))
     except (TypeError, ValueError, OverflowError) as error:
-        raise UserError(f"{host_ports.OPTION}: {error} (expected a JSON list of [address, port, source])") from None
+        raise UserError(
+            about(host_ports.OPTION, f"{error} (expected a JSON list of [address, port, source])")
+        ) from None
     return 0

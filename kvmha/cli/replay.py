@@ -9,6 +9,7 @@ from kvmha import decision_journal
 from kvmha.errors import UserError
 from kvmha.policy import decisions
 from kvmha.record import plain
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     import argparse
@@ -24,7 +25,7 @@ def show(args: argparse.Namespace, host: Host) -> int:
     try:
         comparison = decisions.repeat_decision(entry)
     except decisions.UnreadableDecision as error:
-        raise UserError(f"{entry.id}: cannot replay a decision of kvmha {entry.version}: {error}") from None
+        raise UserError(about(entry.id, f"cannot replay a decision of kvmha {entry.version}: {error}")) from None
     if args.json:
         values = {"id": entry.id, "version": entry.version, "was": entry.answer, **plain(comparison)}
         print(json.dumps(values, indent=2))

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -82,7 +83,7 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
         answers = access.host.call_in_parallel(calls, what="ssh", timeout=ASK_TIMEOUT_S + 2.0)
         for node, is_held_there in zip(others, answers):
             if isinstance(is_held_there, CommandError):
-                raise UserError(f"{node}: {is_held_there} (check that root can log in there by ssh)")
+                raise UserError(about(node, f"{is_held_there} (check that root can log in there by ssh)"))
             if isinstance(is_held_there, BaseException):
                 raise is_held_there
             if is_held_there:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
+from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ def _read_nodes(host: Host) -> Sequence[corosync_conf.Section]:
         return corosync_conf.read(host).section("nodelist").all("node")
     except (OSError, corosync_conf.CorosyncConfError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
-        raise UserError(f"{corosync_conf.PATH}: cannot read: {reason} (run it on a node of the cluster)") from None
+        raise UserError(about(corosync_conf.PATH, f"cannot read: {reason} (run it on a node of the cluster)")) from None
 
 
 def _name(node: corosync_conf.Section) -> str:

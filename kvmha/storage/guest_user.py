@@ -6,6 +6,7 @@ import os
 
 from kvmha.errors import UserError
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.libvirt import qemu_conf
 from kvmha.tools.linux import mountinfo
 
@@ -80,8 +81,11 @@ def launcher_for_new_file(host: Host, folder: str, subject: str) -> tuple[str, .
         is_squashed = True
     if is_squashed and not passes_test(host, user, "-w", folder):
         raise UserError(
-            f"{subject}: neither root nor {user.name} may make a file for QEMU in {folder} (on the "
-            f"file server, run chown {user.uid}:{user.gid} on that folder)"
+            about(
+                subject,
+                f"neither root nor {user.name} may make a file for QEMU in {folder} (on the "
+                f"file server, run chown {user.uid}:{user.gid} on that folder)",
+            )
         )
     return user.server_launcher if is_squashed else ()
 

@@ -1570,7 +1570,7 @@ restore-runs-by-hand:
 restore-peer-unknown:
   harm: a restore overwrites disks although a node cannot say whether it runs the guest
   file: actions/guest_data/overwritten_disks.py
-  text: 'raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}")'
+  text: 'raise UserError(about(guest, f"cannot tell whether it runs on {node}: {answer}"))'
   instead: 'continue'
   tests:
     - sim/test_guards_of_backups.py::test_no_restore_while_a_node_cannot_say_whether_it_runs_the_guest

@@ -15,7 +15,7 @@ from kvmha.actions.admission import device_addresses, libvirt_access
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import graphics_passwords, parse_identity, parse_tree
 from kvmha.tools.domain import text as domain_text
 from kvmha.tools.domain.disks import parse_disks
@@ -52,7 +52,7 @@ def read_file(host: Host, path: str) -> str:
         text = host.read_user_text(path)
     except OSError as error:
         if error.errno == errno.EILSEQ:
-            raise UserError(f"{path}: {error.strerror}") from None
+            raise UserError(about(path, f"{error.strerror}")) from None
         remedy = "a file with the guest's libvirt XML, or the name of a domain of this node's libvirt"
         raise cannot_read(path, error, f"expected {remedy}") from None
     return check_encoding(text, path)
@@ -74,15 +74,15 @@ def parse(xml: str, source: str) -> Definition:
         identity = parse_identity(xml.encode())
         memory = parse_memory(xml)
     except ValueError as error:
-        raise UserError(f"{source}: not a guest's definition: {error} (expected libvirt's domain XML)") from None
+        raise UserError(about(source, f"not a guest's definition: {error} (expected libvirt's domain XML)")) from None
     kind = parse_tree(xml).get("type", "")
     if kind not in TYPES:
-        raise UserError(f"{source}: type of the domain: {kind or 'none'} (expected {' or '.join(TYPES)})")
+        raise UserError(about(source, f"type of the domain: {kind or 'none'} (expected {' or '.join(TYPES)})"))
     if not identity.name.isprintable() or "/" in identity.name or identity.name != identity.name.strip():
         expected = "one line without /, and without spaces at its ends"
-        raise UserError(f"{source}: <name>: not valid: {json.dumps(identity.name)} (expected {expected})")
+        raise UserError(about(source, f"<name>: not valid: {json.dumps(identity.name)} (expected {expected})"))
     if not memory.mib:
-        raise UserError(f"{source}: <memory>: missing (expected the guest's memory, such as 2048 MiB)")
+        raise UserError(about(source, "<memory>: missing (expected the guest's memory, such as 2048 MiB)"))
     return Definition(
         xml=xml,
         name=identity.name,
@@ -150,4 +150,4 @@ def refuse_taken_uuid(uuids: Mapping[str, str], new: Definition, source: str) ->
     """Raise UserError if another guest has the UUID of this definition; ``uuids`` are those of all by name."""
     for name, taken in uuids.items():
         if taken == new.uuid and name != new.name:
-            raise UserError(f"{source}: has the UUID of {name} (give the guest a new UUID, or leave <uuid> out)")
+            raise UserError(about(source, f"has the UUID of {name} (give the guest a new UUID, or leave <uuid> out)"))

@@ -14,7 +14,7 @@ from kvmha.cluster.state.missing_files import STORAGE_LIMIT, find_missing_files,
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.guest import GuestIdentity
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.libvirt import is_waiting_for_memory
 from kvmha.tools.libvirt.start_objects import SECRET
@@ -66,7 +66,7 @@ def find_objections(
         if node.domain is not None and node.domain.is_active and not is_waiting_for_memory(node.domain.seen)
     ]
     if len(running) > 1:
-        raise UserError(f"{name}: runs on {' and on '.join(running)} (stop it on all but one node)")
+        raise UserError(about(name, f"runs on {' and on '.join(running)} (stop it on all but one node)"))
     for node in answers:
         if node.silence:
             unreachable.update({node.node} - {here})
@@ -91,7 +91,7 @@ def refuse_mistake(host: Host, name: str, new: Definition, here: str) -> None:
     with contextlib.suppress(CommandError):
         verdict = libvirt_access.domains_at(host).judge_definition(new.xml)
         if verdict.is_mistake:
-            raise UserError(f"{name}: libvirt on {here} refuses its definition: {verdict.error}")
+            raise UserError(about(name, f"libvirt on {here} refuses its definition: {verdict.error}"))
 
 
 def _runs_here(host: Host, guest: GuestIdentity) -> bool:
@@ -133,7 +133,7 @@ def _add_devices(host: Host, here: str, node: OtherNode, new: Definition, warn: 
 def _judge(name: str, new: Definition, nodes: Sequence[OtherNode]) -> Iterator[str]:
     """Yield what the libvirt of each node says against a definition. Raises UserError if none would take it."""
     if nodes and all(node.verdict.is_mistake for node in nodes):
-        raise UserError(f"{name}: libvirt refuses its definition: {nodes[0].verdict.error}")
+        raise UserError(about(name, f"libvirt refuses its definition: {nodes[0].verdict.error}"))
     for node in nodes:
         if node.verdict.error and not node.missing:
             yield f"{name}: libvirt on {node.node} would not start it: {node.verdict.error}"

@@ -13,6 +13,7 @@ from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.vlan_bridges import find_needed
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools import guest_definitions, libvirt
 from kvmha.tools.domain.disks import parse_disks
@@ -67,7 +68,7 @@ def refuse_outdated(nodes: Iterable[OtherNode]) -> None:
     outdated = [node.node for node in nodes if node.is_outdated]
     if outdated:
         problem = "kvmha there is too old to read guests' definitions from the cluster"
-        raise UserError(f"{', '.join(outdated)}: {problem} (upgrade kvmha on every node first)")
+        raise UserError(about(", ".join(outdated), f"{problem} (upgrade kvmha on every node first)"))
 
 
 def _query_node(host: Host, node: str, params: Mapping[str, str], xml: str) -> OtherNode:

@@ -10,7 +10,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.program_version import parse_version
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate, pacemaker_ipc
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ def refuse_without_majority(host: Host, status: ClusterStatus) -> None:
     unclean = [node.name for node in status.nodes if node.is_unclean]
     if unclean:
         raise UserError(
-            f"{', '.join(unclean)}: waiting to be fenced, and a change made now might be lost",
+            about(", ".join(unclean), "waiting to be fenced, and a change made now might be lost"),
             "see " + advise("kvmha status"),
         )
 

@@ -21,6 +21,7 @@ from kvmha.policy.disk_pieces import piece_size
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pulled_backups import backup_error, count_data, parse_pieces, plan_change
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.storage import layers
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.restic import ResticError
@@ -97,8 +98,11 @@ def refuse_full_repository(own: Restic, needed: int = 0) -> None:
         reserve = min(int(usage.total * RESERVE_SHARE), RESERVE_BYTES)
         if usage.free - needed < reserve:
             raise UserError(
-                f"{own.repository}: only {format_bytes(usage.free)} are free ({format_bytes(reserve + needed)} are "
-                "needed; free some space, or keep fewer backups)"
+                about(
+                    own.repository,
+                    f"only {format_bytes(usage.free)} are free ({format_bytes(reserve + needed)} are "
+                    "needed; free some space, or keep fewer backups)",
+                )
             )
 
 
@@ -138,8 +142,11 @@ def copy_backup(
     copy = found[0]
     if any((each.uuid, each.disks, each.data) != (backup.uuid, backup.disks, backup.data) for each in found):
         raise UserError(
-            f"{backup.guest}: backup {backup.id} is refused: {own.repository} has a different backup with the same "
-            f"date ({copy.id})"
+            about(
+                backup.guest,
+                f"backup {backup.id} is refused: {own.repository} has a different backup with the same "
+                f"date ({copy.id})",
+            )
         )
     if copy.bytes_stored is None:
         copy = catalog.confirm_backup(own, copy, backup.bytes_stored or 0, pulled_at=host.wall_clock())
@@ -213,7 +220,7 @@ class Comparison:
         try:
             yield
         except ValueError as error:
-            raise UserError(f"{self._new.guest}: backup {self._new.id} is refused: {error}") from None
+            raise UserError(about(self._new.guest, f"backup {self._new.id} is refused: {error}")) from None
 
     def _list_pieces(self, backup: Backup, target: str) -> set[int]:
         if backup.id not in self._files:
@@ -269,7 +276,7 @@ def write_differences(
     )
     with layers.reach(host, disk, write=True) as access, qemu_nbd.open_image(host, access) as image:
         if image.size < size:
-            raise UserError(f"{disk.image.label}: too small: {image.size} bytes ({target} has {size})")
+            raise UserError(about(disk.image.label, f"too small: {image.size} bytes ({target} has {size})"))
         # First, as it makes room.
         for start, length in change.zeros:
             watch()

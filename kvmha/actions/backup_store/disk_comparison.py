@@ -11,7 +11,7 @@ from kvmha.actions.backup_store.stored_pieces import STEP, PieceReader
 from kvmha.actions.command_frame.progress import say_nothing
 from kvmha.errors import UserError
 from kvmha.policy.disk_pieces import count_pieces
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage import layers
 from kvmha.tools.qemu import qemu_nbd
 
@@ -43,7 +43,7 @@ def is_same_disk(
     files = restic.list_files(backup.id)
     size = backup.disks[target]
     if not is_whole(backup, files):
-        raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE}", "run " + advise("kvmha backup verify"))
+        raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE}"), "run " + advise("kvmha backup verify"))
     every = set(range(count_pieces(size)))
     stored = find_pieces(files, target).keys()
     chosen = every if pieces is None else set(pieces)

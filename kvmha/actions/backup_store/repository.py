@@ -15,7 +15,7 @@ from kvmha.host import CommandError
 from kvmha.policy import stored_backups
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.restic import QUERY_LIMIT, RepositoryMissingError, Restic, ResticError
 
 if TYPE_CHECKING:
@@ -46,8 +46,10 @@ def open_repository(
     """Return the repository, or the second one. Raises UserError if this node lacks a file for it."""
     if not host.exists(settings.password_file):
         raise UserError(
-            f"{settings.password_file}: no such file (copy the password of the repository from another node, with mode "
-            "600)"
+            about(
+                settings.password_file,
+                "no such file (copy the password of the repository from another node, with mode 600)",
+            )
         )
     environment = _read_environment(host, settings.environment_file) if settings.environment_file else {}
     address = settings.offsite if is_offsite else settings.repository

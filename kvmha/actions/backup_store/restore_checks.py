@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.backup_store.stored_pieces import read_files
 from kvmha.errors import UserError
 from kvmha.policy.disk_pieces import piece_path
+from kvmha.remedy import about
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.tools.domain import parse_identity
 
@@ -86,7 +87,10 @@ def refuse_encrypted_bytes(restic: Restic, backup: Backup, targets: Sequence[str
     for target in targets:
         if restic.read_file(backup.id, f"/{piece_path(target, 0)}").startswith(LUKS_MAGIC):
             raise UserError(
-                f"{backup.guest}: backup {backup.id} has the encrypted bytes of {target}, and the end of that disk "
-                "may be missing (choose a backup that was made while the guest ran, or give --as FOLDER to write the "
-                "disk to a file)"
+                about(
+                    backup.guest,
+                    f"backup {backup.id} has the encrypted bytes of {target}, and the end of that disk "
+                    "may be missing (choose a backup that was made while the guest ran, or give --as FOLDER to write "
+                    "the disk to a file)",
+                )
             )

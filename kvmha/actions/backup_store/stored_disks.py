@@ -13,7 +13,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandError
 from kvmha.policy.disk_pieces import piece_sizes, whole_pieces
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage import layers
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_nbd
@@ -38,7 +38,7 @@ def choose_backup(catalog: Catalog, guest: str, until: Sequence[float] = ()) -> 
     """
     own = catalog.of_guest(guest)
     if not own:
-        raise UserError(f"{guest}: no backup in the repository")
+        raise UserError(about(guest, "no backup in the repository"))
     first, last = (catalog.newest(guest, at) for at in (min(until, default=None), max(until, default=None)))
     if last is not None and first != last:
         ids = " or ".join(backup.id for backup in (first, last) if backup is not None)
@@ -46,9 +46,10 @@ def choose_backup(catalog: Catalog, guest: str, until: Sequence[float] = ()) -> 
     if last is not None:
         return last
     if until and catalog.newest(guest) is not None:
-        raise UserError(f"{guest}: no backup from before the time of --at (the oldest backup is {own[0].id})")
+        raise UserError(about(guest, f"no backup from before the time of --at (the oldest backup is {own[0].id})"))
     raise UserError(
-        f"{guest}: its newest backup {own[-1].id} {catalog.objection(own[-1])}", "see " + advise("kvmha backup list")
+        about(guest, f"its newest backup {own[-1].id} {catalog.objection(own[-1])}"),
+        "see " + advise("kvmha backup list"),
     )
 
 
@@ -61,7 +62,7 @@ def find_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
     ]
     if len(found) != 1:
         raise UserError(
-            f"{guest}: no such backup: {wanted or 'nothing'}", "see " + advise(f"kvmha backup list {guest}")
+            about(guest, f"no such backup: {wanted or 'nothing'}"), "see " + advise(f"kvmha backup list {guest}")
         )
     return found[0]
 
@@ -70,7 +71,7 @@ def choose_by_id(catalog: Catalog, guest: str, wanted: str) -> Backup:
     """Return the same if it is whole, whatever its date. Raises UserError."""
     backup = find_by_id(catalog, guest, wanted)
     if catalog.objection(backup) not in ("", AHEAD):
-        raise UserError(f"{guest}: backup {backup.id} {catalog.objection(backup)} (choose another one)")
+        raise UserError(about(guest, f"backup {backup.id} {catalog.objection(backup)} (choose another one)"))
     return backup
 
 
@@ -103,7 +104,7 @@ def restore_disk(
     size = backup.disks[target]
     with layers.reach(host, disk, write=True) as access, qemu_nbd.open_image(host, access) as image:
         if image.size < size:
-            raise UserError(f"{disk.image.label}: too small: {image.size} bytes ({target} has {size})")
+            raise UserError(about(disk.image.label, f"too small: {image.size} bytes ({target} has {size})"))
         reader.read(image.write_if_other)
         rest = list_rest(size, reader.found, image.size, image.find_zeros())
         progress = Progress(host, say, f"{backup.guest}: emptying the rest of {target}", sum(each for _, each in rest))

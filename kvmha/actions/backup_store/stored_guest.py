@@ -25,6 +25,7 @@ from kvmha.firmware.paths import NVRAM, TPM_STATES
 from kvmha.policy.start_order import put_named_first
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.domain import addresses, new_machine, parse_identity, parse_tree
 from kvmha.tools.domain import text as domain_text
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -161,7 +162,7 @@ def parse_stored_guest(backup: Backup, files: Mapping[str, bytes]) -> StoredGues
 
 
 def _unusable(backup: Backup, problem: str) -> UserError:
-    return UserError(f"{backup.guest}: backup {backup.id} cannot be used: {problem}")
+    return UserError(about(backup.guest, f"backup {backup.id} cannot be used: {problem}"))
 
 
 def _parse_facts(backup: Backup, content: bytes) -> dict[str, Any]:

@@ -20,6 +20,7 @@ from kvmha.actions.command_frame.progress import Progress, say_nothing
 from kvmha.errors import UserError
 from kvmha.policy.disk_pieces import piece_index, piece_path, piece_size
 from kvmha.policy.formats import format_count
+from kvmha.remedy import about
 from kvmha.tools.restic import ResticError
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ def refuse_unreadable(
     for target in targets:
         PieceReader(host, restic, backup, target, is_secret=target in secret).count_batch()
     if not is_whole(backup, restic.list_files(backup.id)):
-        raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE} (choose another one)")
+        raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE} (choose another one)"))
 
 
 class PieceReader:
@@ -81,7 +82,7 @@ class PieceReader:
     ) -> None:
         """What ``is_secret`` is kept in memory, and not on a disk of this machine. ``only`` are the pieces to read."""
         if target not in backup.disks:
-            raise UserError(f"{backup.guest}: no disk {target} in this backup (disks: {', '.join(backup.disks)})")
+            raise UserError(about(backup.guest, f"no disk {target} in this backup (disks: {', '.join(backup.disks)})"))
         self._host = host
         self._restic = restic
         self._backup = backup
@@ -116,7 +117,9 @@ class PieceReader:
         free = shutil.disk_usage(self._place).free
         count = min(LARGEST.get(self._place, LARGEST[ON_DISK]), free // 4) // self._size
         if not count:
-            raise UserError(f"{self._place}: {free >> 20} MiB are free (a restore needs {4 * self._size >> 20} MiB)")
+            raise UserError(
+                about(self._place, f"{free >> 20} MiB are free (a restore needs {4 * self._size >> 20} MiB)")
+            )
         return count
 
     def _plan_batches(self) -> tuple[list[list[int]], int]:
@@ -133,7 +136,7 @@ class PieceReader:
             return [], backup.data[self._target]
         files = self._restic.list_files(backup.id)
         if not is_whole(backup, files):
-            raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE} (choose another one)")
+            raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE} (choose another one)"))
         pieces = sorted(find_pieces(files, self._target))
         return [pieces[at : at + count] for at in range(0, len(pieces) or 1, count)], len(pieces) * self._size
 
@@ -146,7 +149,7 @@ class PieceReader:
             self._restic.restore(backup.id, str(folder), without=others, watch=drain)
             self.files, paths = _read_small_files(folder), sorted(folder.glob(f"{target}/*/*"))
             if sum(path.stat().st_size for path in paths) != backup.data[target]:
-                raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE} (choose another one)")
+                raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE} (choose another one)"))
             return paths
         names = [piece_path(target, index) for index in batch]
         if names:

@@ -19,7 +19,7 @@ from kvmha.host import CommandError
 from kvmha.nodes import lock
 from kvmha.policy.claims import STOP, Claim, describe, is_rival
 from kvmha.record import plain
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import attrd_updater
 
@@ -156,7 +156,7 @@ class Claimant:
             remedies.append(
                 advise("kvmha tasks", "to end its claim", node=rival.node, place=f"on {rival.node}", condition=if_dead)
             )
-        raise lock.HeldError(f"{problem}: {describe(rival, self._host.wall_clock())}", *remedies)
+        raise lock.HeldError(about(problem, f"{describe(rival, self._host.wall_clock())}"), *remedies)
 
 
 def _without(claims: list[Claim], claim: Claim) -> list[Claim]:

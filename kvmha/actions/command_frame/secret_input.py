@@ -7,6 +7,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, cannot_read
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -18,7 +19,7 @@ def read_secret(host: Host, path: str, option: str, noun: str, *, asks_twice: bo
         if path == "-" and sys.stdin.isatty():
             text = getpass.getpass(f"{noun}: ")
             if asks_twice and getpass.getpass(f"{noun} again: ") != text:
-                raise UserError(f"{option}: the two entries differ (type the same {noun} twice)")
+                raise UserError(about(option, f"the two entries differ (type the same {noun} twice)"))
         else:
             text = sys.stdin.read() if path == "-" else host.read_user_text(path)
     except OSError as error:
@@ -28,5 +29,5 @@ def read_secret(host: Host, path: str, option: str, noun: str, *, asks_twice: bo
         text = ""
     text = text.rstrip("\r\n")
     if not text or not text.isprintable() or "\ufffd" in text:
-        raise UserError(f"{option}: has no {noun} (expected one line of UTF-8 text)")
+        raise UserError(about(option, f"has no {noun} (expected one line of UTF-8 text)"))
     return text

@@ -18,7 +18,7 @@ from kvmha.cluster.facts.records import GUEST_AGENT, GUEST_AGENTS
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import guest_definitions
@@ -142,7 +142,7 @@ def plan_addition(
             + " or "
             + advise(f"kvmha guest set {name} FIELD=VALUE", blanks=["FIELD=VALUE"])
         )
-        raise UserError(f"{name}: exists already, with a different definition", remedy)
+        raise UserError(about(name, "exists already, with a different definition"), remedy)
     complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name) or Guest(**{**defaults(GUEST), "name": name})
     if not has_resource:
@@ -188,9 +188,9 @@ def plan_update(
     known = definitions.parse(previous.xml, name)
     if new.name != known.name:
         remedy = f"keep {known.name}; to rename the guest, run " + advise(f"kvmha guest rename {known.name} {new.name}")
-        raise UserError(f"{source}: <name>: cannot be changed to {new.name}", remedy)
+        raise UserError(about(source, f"<name>: cannot be changed to {new.name}"), remedy)
     if new.uuid not in ("", known.uuid):
-        raise UserError(f"{source}: <uuid>: cannot be changed to {new.uuid} (expected {known.uuid})")
+        raise UserError(about(source, f"<uuid>: cannot be changed to {new.uuid} (expected {known.uuid})"))
     complete = describe_cluster(host, live, described, name, assignments)
     own = _find_guest(complete, name)
     assert own is not None, "it is a resource"
@@ -209,7 +209,7 @@ def read_kept_definition(document: Document, name: str) -> StoredDefinition:
     kept = read_definitions(document.root).get(resource.params.get("domain", ""))
     if kept is None or not resource.params.get("definition"):
         raise UserError(
-            f"{name}: the cluster does not keep its definition", advise(f"kvmha guest add {name}", "takes it over")
+            about(name, "the cluster does not keep its definition"), advise(f"kvmha guest add {name}", "takes it over")
         )
     return kept
 
@@ -288,7 +288,9 @@ def _plan(
         assignments = (*assignments, f"options.domain={json.dumps(new.name, ensure_ascii=False)}")
         guest = guest_fields.parse_guest(description, own, assignments)
     if guest.options.get("domain", guest.name) != new.name:
-        raise UserError(f"{guest.name}: options.domain: {guest.options['domain']} (expected {new.name}, its <name>)")
+        raise UserError(
+            about(guest.name, f"options.domain: {guest.options['domain']} (expected {new.name}, its <name>)")
+        )
     _refuse_other_size(new, guest)
     still_open = recorded.intersection(guest.disks).difference(named)
     if released is None:
@@ -328,10 +330,12 @@ def _refuse_taken_name(live: Cib, name: str, domain: str, source: str) -> None:
         return
     if resource.agent in GUEST_AGENTS and not is_kept:
         remedy = advise(f"kvmha guest add {name}", "takes it over")
-        raise UserError(f"{source}: the cluster has the guest {name}, but does not keep its definition", remedy)
+        raise UserError(about(source, f"the cluster has the guest {name}, but does not keep its definition"), remedy)
     kind = resource.agent or resource.kind
     raise UserError(
-        f"{source}: the name {name} is taken by a resource of {kind} (change <name>, or add name=NEW to the command)"
+        about(
+            source, f"the name {name} is taken by a resource of {kind} (change <name>, or add name=NEW to the command)"
+        )
     )
 
 
@@ -347,7 +351,9 @@ def _refuse_other_size(new: Definition, guest: Guest) -> None:
         ("vcpu", guest.vcpu, new.vcpus, ""),
     ):
         if given not in (None, own):
-            raise UserError(f"{guest.name}: {field}: {given}{unit}, but its definition says {own} (leave {field} out)")
+            raise UserError(
+                about(guest.name, f"{field}: {given}{unit}, but its definition says {own} (leave {field} out)")
+            )
 
 
 def read_kept_text(document: Document, name: str) -> str:

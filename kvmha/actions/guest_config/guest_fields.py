@@ -14,6 +14,7 @@ from kvmha.cluster.description.yaml_editor import format_node
 from kvmha.cluster.description.yaml_reader import Reader, build_record
 from kvmha.errors import UserError, no_such
 from kvmha.record import Record, plain
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -128,7 +129,7 @@ def _add_assignment(document: yaml.MappingNode, assignment: str) -> None:
     if not equals or not place:
         raise UserError(f"not a field: {assignment} (expected field=value, such as priority=20)")
     if place in FIXED:
-        raise UserError(f"{place}: cannot be given here: {FIXED[place]} (leave it out)")
+        raise UserError(about(place, f"cannot be given here: {FIXED[place]} (leave it out)"))
     *groups, name = place.split(".")
     group = document
     fields: tuple[Field, ...] = GUEST
@@ -168,7 +169,9 @@ def split_arguments(
     try:
         parsers.xml_id(name)
     except ValueError:
-        raise UserError(f"{name}: not a guest's name (expected a letter or _, then letters, digits, ., _, -)") from None
+        raise UserError(
+            about(name, "not a guest's name (expected a letter or _, then letters, digits, ., _, -)")
+        ) from None
     values: dict[str, str] = {}
     fields = []
     for assignment in join_units(assignments):
@@ -177,9 +180,9 @@ def split_arguments(
         if field not in own and field.partition(".")[0] not in OF_CLUSTER_YAML:
             raise no_such("field", field, (*own, *OF_CLUSTER_YAML), option=name)
         if not value:
-            raise UserError(f"{name}: {field}: no value (expected {field}={EXPECTED.get(field, 'value')})")
+            raise UserError(about(name, f"{field}: no value (expected {field}={EXPECTED.get(field, 'value')})"))
         if field in values:
-            raise UserError(f"{name}: {field}: given twice, {values[field]} and {value} (expected once)")
+            raise UserError(about(name, f"{field}: given twice, {values[field]} and {value} (expected once)"))
         values[field] = value
         fields += [] if field in own else [assignment]
     return values, tuple(fields)

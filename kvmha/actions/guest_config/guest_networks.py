@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import parsers
 from kvmha.errors import UserError
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, choose_network, list_networks
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ def parse_networks(subject: str, text: str) -> dict[str, str]:
                 networks[parsers.line(old) if colon else ANY_NETWORK] = parsers.interface(new)
             except ValueError:
                 expected = "a bridge, none, or pairs such as br0:br20,br1:br21"
-                raise UserError(f'{subject}: network: not valid: "{item}" (expected {expected})') from None
+                raise UserError(about(subject, f'network: not valid: "{item}" (expected {expected})')) from None
     return networks
 
 

@@ -16,6 +16,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy import vlan_bridges
 from kvmha.policy.vlan_bridges import LAST_VLAN, LONGEST_NAME
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools import libvirt
 from kvmha.tools.domain.interfaces import Port
 from kvmha.tools.libvirt import hook
@@ -44,7 +45,9 @@ class Bridge(Record):
 def parse_vlan(name: str, text: str) -> int:
     """Return the number of a VLAN; 0 for none. Raises UserError."""
     if text != NO_VLAN and not (re.fullmatch(r"[0-9]{1,4}", text) and 0 < int(text) <= LAST_VLAN):
-        raise UserError(f'{name}: vlan: not valid: "{text}" (expected a number from 1 to {LAST_VLAN}, or {NO_VLAN})')
+        raise UserError(
+            about(name, f'vlan: not valid: "{text}" (expected a number from 1 to {LAST_VLAN}, or {NO_VLAN})')
+        )
     return 0 if text == NO_VLAN else int(text)
 
 
@@ -59,7 +62,7 @@ def plan_port(
     try:
         parsers.interface(bridge)
     except ValueError:
-        raise UserError(f'{name}: not a bridge\'s name: "{bridge}" (expected one such as br0)') from None
+        raise UserError(about(name, f'not a bridge\'s name: "{bridge}" (expected one such as br0)')) from None
     access = NodeAccess(store.host, safety.own_node(store.host, store.status))
     online = safety.list_online(store.status, nodes)
     kind = _query_kind(access, bridge, online)
@@ -70,7 +73,7 @@ def plan_port(
         return port, []
     if len(own := vlan_bridges.name_bridge(bridge, vlan)) > LONGEST_NAME:
         remedy = f"give {bridge} a shorter name, or make a bridge for the VLAN"
-        raise UserError(f"{name}: the VLAN's bridge {own} has more than {LONGEST_NAME} characters ({remedy})")
+        raise UserError(about(name, f"the VLAN's bridge {own} has more than {LONGEST_NAME} characters ({remedy})"))
     calls = [functools.partial(_find_vlan_error, access.host_of(node), port) for node in online]
     answers = store.host.call_in_parallel(calls, what="ssh", timeout=4 * bridges.TIMEOUT_S) if calls else []
     return port, [

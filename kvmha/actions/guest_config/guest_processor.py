@@ -17,7 +17,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import CLUSTER, describe_cpu, describe_lacks, find_chipset
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.processor import set_cpu, set_machine
 
@@ -52,7 +52,7 @@ def set_values(store: GuestStore, name: str, xml: str, values: Mapping[str, str]
     refuse_bad_values(name, values)
     nodes = GuestNodes(store, name, parse_tree(xml).get("type", ""), fields)
     if CLUSTER in values.values() and not nodes.are_known:
-        raise UserError(f"{name}: no node reports its processor (name a model, such as cpu=x86-64-v2-AES)")
+        raise UserError(about(name, "no node reports its processor (name a model, such as cpu=x86-64-v2-AES)"))
     return nodes.set_values(xml, values)
 
 
@@ -131,14 +131,15 @@ class GuestNodes:
         lacks = self.find_lacks(cpu)
         if lacks and all(cpu.model and cpu.model not in node.models for node in self._nodes.values()):
             raise UserError(
-                f"{self._name}: {place}: no such model: {cpu.model}", advise("virsh cpu-models x86_64", "lists them")
+                about(self._name, f"{place}: no such model: {cpu.model}"),
+                advise("virsh cpu-models x86_64", "lists them"),
             )
         # What it requires is among the lacks.
         if self._own is not None:
             for feature in cpu.disabled:
                 if not node_processors.connect(self._store.host).knows_feature(feature):
                     raise UserError(
-                        f"{self._name}: {place}: no such feature: {feature} (use libvirt's name, such as aes)"
+                        about(self._name, f"{place}: no such feature: {feature} (use libvirt's name, such as aes)")
                     )
         if lacks:
             remedy = f"all nodes have {describe_cpu(self._compute_cpu())}, which is the default"
@@ -168,7 +169,9 @@ class GuestNodes:
         chipset = find_chipset(present)
         if text != CLUSTER and find_chipset(text) != chipset:
             problem = f"{text} is another chipset than the guest's {present}, and has other devices"
-            raise UserError(f"{self._name}: machine: {problem} (expected {chipset or present}, or a version of it)")
+            raise UserError(
+                about(self._name, f"machine: {problem} (expected {chipset or present}, or a version of it)")
+            )
         if text not in (CLUSTER, chipset):
             return text
         named = self._named.machine or CLUSTER

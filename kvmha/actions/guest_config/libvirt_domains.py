@@ -10,7 +10,7 @@ from kvmha.actions.admission.libvirt_access import LIBVIRT_URI, domains_at
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import forgets_tpm
 
 if TYPE_CHECKING:
@@ -24,7 +24,9 @@ def read_domain(host: Host, name: str) -> KeptDomain:
     domain = domains.kept_domain(name)
     if domain is None:
         names = ", ".join(domains.domain_names()) or "none"
-        raise UserError(f"{name}: no such file, and no such domain in libvirt on {own_name(host)} (domains: {names})")
+        raise UserError(
+            about(name, f"no such file, and no such domain in libvirt on {own_name(host)} (domains: {names})")
+        )
     if domain.is_saved:
         remedy = (
             "first resume it with "
@@ -32,7 +34,7 @@ def read_domain(host: Host, name: str) -> KeptDomain:
             + ", or discard the state with "
             + advise(f"virsh managedsave-remove {name}")
         )
-        raise UserError(f"{name}: libvirt keeps a saved state of its memory", remedy)
+        raise UserError(about(name, "libvirt keeps a saved state of its memory"), remedy)
     return domain
 
 

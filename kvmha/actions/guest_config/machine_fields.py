@@ -7,6 +7,7 @@ import re
 from kvmha.errors import UserError
 from kvmha.policy import units
 from kvmha.policy.cluster_processor import EXPECTED_CPU, EXPECTED_MACHINE
+from kvmha.remedy import about
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ def parse_memory(guest: str, text: str) -> int:
     if rest or not 0 < mib <= MOST_MEMORY_MIB:
         raise not_valid(guest, "memory", text)
     if mib < LEAST_MEMORY_MIB:
-        raise UserError(f"{guest}: memory: too small: {mib} (expected MiB, such as {mib * 1024} for {mib} GiB)")
+        raise UserError(about(guest, f"memory: too small: {mib} (expected MiB, such as {mib * 1024} for {mib} GiB)"))
     return mib
 
 
@@ -82,4 +83,4 @@ def parse_vcpus(guest: str, text: str) -> int:
 
 def not_valid(guest: str, field: str, text: str) -> UserError:
     """Return the error for a value that a field cannot have."""
-    return UserError(f'{guest}: {field}: not valid: "{text}" (expected {EXPECTED[field]})')
+    return UserError(about(guest, f'{field}: not valid: "{text}" (expected {EXPECTED[field]})'))

@@ -23,7 +23,7 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, MAKING
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.domain import new_machine
 from kvmha.tools.pacemaker import cib
 
@@ -56,12 +56,12 @@ class DiskOrder(Record):
 def refuse_known_guest(host: Host, live: cib.Document, name: str) -> None:
     """Raise UserError if the cluster, or this node's libvirt, has something of that name."""
     if live.records.resource(name) is not None or name in change.read_definitions(live.root):
-        raise UserError(f"{name}: the cluster has it already", "choose a new name", _advise_removal(name))
+        raise UserError(about(name, "the cluster has it already"), "choose a new name", _advise_removal(name))
     if libvirt_access.domains_at(host).kept_domain(name) is not None:
         remedy = "choose a new name; " + advise(
             f"kvmha guest add {name}", condition="if the cluster is to take over that domain, run"
         )
-        raise UserError(f"{name}: libvirt on {host.name()} has a domain of that name", remedy)
+        raise UserError(about(name, f"libvirt on {host.name()} has a domain of that name"), remedy)
 
 
 def _advise_removal(name: str) -> str:
@@ -148,7 +148,7 @@ class PoolGuest:
 
     def _refuse_existing(self, disk: PoolDisk | None, problem: str) -> NoReturn:
         since = time.strftime(" since %Y-%m-%d %H:%M", time.localtime(disk.made_at)) if disk else ""
-        raise UserError(f"{self.name}: exists already{since}, and {problem}", _advise_removal(self.name))
+        raise UserError(about(self.name, f"exists already{since}, and {problem}"), _advise_removal(self.name))
 
     def refuse_other_order(self, *, trusts_unknown: bool = False, other: str = "with other arguments") -> None:
         """Refuse a guest that is there already, unless the same order has made it from the source as it is now.
@@ -206,7 +206,9 @@ class PoolGuest:
             here = self.pools.access.here
             if here not in storage.nodes:
                 remedy = advise_again(f"run the command there: ssh {storage.nodes[0]}", node=storage.nodes[0])
-                raise UserError(f"{self.name}: pool {pool} is on {', '.join(storage.nodes)}, not on {here}", remedy)
+                raise UserError(
+                    about(self.name, f"pool {pool} is on {', '.join(storage.nodes)}, not on {here}"), remedy
+                )
             needed[pool] = needed.get(pool, 0) + order.needed
             origin = self._filled if is_filled else order.origin
             disks.append(
@@ -237,7 +239,9 @@ class PoolGuest:
             nodes = tuple(node for node in nodes if node in own)
             if not nodes or planned.guest.prefers not in (None, *own):
                 field = f"prefers: {planned.guest.prefers}" if nodes else f"nodes: {', '.join(allowed)}"
-                raise UserError(f"{self.name}: {field}: no access to pool {pool} there (expected {' or '.join(own)})")
+                raise UserError(
+                    about(self.name, f"{field}: no access to pool {pool} there (expected {' or '.join(own)})")
+                )
         if nodes != allowed:
             others = [field for field in self._fields if guest_fields.assigned_places([field]) != [("nodes",)]]
             planned = self._plan_addition(xml, (*others, f"nodes={','.join(nodes)}"))
@@ -246,7 +250,7 @@ class PoolGuest:
         for disk in self.pools.find_unfinished(self.name, self._work):
             for user in conflicts.find_users(self.host, self.store.live.text, disk.source):
                 problem = f"{disk.source}, which an interrupted command has left, is a disk of {user} now"
-                raise UserError(f"{self.name}: {problem} (choose another name)")
+                raise UserError(about(self.name, f"{problem} (choose another name)"))
         return planned
 
     def _without_disks(self, xml: str) -> str:

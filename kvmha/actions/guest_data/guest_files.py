@@ -14,6 +14,7 @@ from kvmha.firmware.copies import MAX_BYTES
 from kvmha.firmware.paths import NVRAM, TPM_FOLDER, TPM_STATES
 from kvmha.firmware.state import GuestFirmware
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.storage import guest_user
 from kvmha.tools.domain import parse_identity
 
@@ -76,7 +77,7 @@ def find_firmware_error(files: Mapping[str, bytes]) -> str:
 def refuse_firmware(backup: Backup, files: Mapping[str, bytes]) -> None:
     """Raise UserError for such a backup."""
     if error := find_firmware_error(files):
-        raise UserError(f"{backup.guest}: backup {backup.id} cannot be used: {error}")
+        raise UserError(about(backup.guest, f"backup {backup.id} cannot be used: {error}"))
 
 
 def restore_firmware(

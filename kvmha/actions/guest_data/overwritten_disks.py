@@ -22,7 +22,7 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import stopped_resources
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
@@ -110,10 +110,10 @@ def _refuse_running(
 ) -> None:
     reason = stop_error(snapshot, guest)
     if reason:
-        raise UserError(f"{guest}: " + reason)
+        raise UserError(about(guest, reason))
     if not runs_here and qemu_process.find_processes(host, identity):
         raise UserError(
-            f"{guest}: runs on this node, but the cluster does not know that", "see " + advise("virsh list")
+            about(guest, "runs on this node, but the cluster does not know that"), "see " + advise("virsh list")
         )
     _refuse_running_elsewhere(host, snapshot, guest, params, identity)
 
@@ -132,7 +132,7 @@ def _check_guest(
     for target in kept_stopped.read_stop_note(document.root, guest).split(","):
         if target in images and target not in targets:
             raise UserError(
-                f"{guest}: {target} may be half written by an earlier restore (restore it too: --disk {target})"
+                about(guest, f"{target} may be half written by an earlier restore (restore it too: --disk {target})")
             )
     for target in targets:
         if target not in images:
@@ -162,10 +162,10 @@ def _refuse_running_elsewhere(
     answers = host.call_in_parallel(calls, what="libvirt", timeout=LIBVIRT_TIMEOUT_S + 1.0)
     for node, answer in zip(nodes, answers):
         if isinstance(answer, BaseException):
-            raise UserError(f"{guest}: cannot tell whether it runs on {node}: {answer}")
+            raise UserError(about(guest, f"cannot tell whether it runs on {node}: {answer}"))
         if answer:
             raise UserError(
-                f"{guest}: runs on {node}, but the cluster does not know that",
+                about(guest, f"runs on {node}, but the cluster does not know that"),
                 "see " + advise("virsh list", node=node, place="there"),
             )
 
@@ -175,7 +175,7 @@ def _refuse_saved_memory(host: Host, guest: str, folder: str, name: str) -> None
     if folder:
         for path in (f"{folder}/{name}.state", f"{folder}/{name}.state.new"):
             if host.exists(path):
-                raise UserError(f"{guest}: its saved memory would not match a restored disk (remove {path} first)")
+                raise UserError(about(guest, f"its saved memory would not match a restored disk (remove {path} first)"))
 
 
 def _is_active(host: Host, uri: str, identity: GuestIdentity) -> bool:
@@ -207,7 +207,7 @@ def _open_disk(host: Host, target: str, disk: Disk, size: int) -> GuestDisk:
         with held_disks.hold_disks(host, [disk]):
             disk, found = _try_to_open(host, target, disk)
     if found < size:
-        raise UserError(f"{target}: {disk.image.label} is too small: {found} bytes (the backup has {size})")
+        raise UserError(about(target, f"{disk.image.label} is too small: {found} bytes (the backup has {size})"))
     return GuestDisk(target=target, disk=disk, size=found)
 
 
@@ -219,7 +219,7 @@ def _try_to_open(host: Host, target: str, disk: Disk) -> tuple[Disk, int]:
         path = disk.image.label
         writer = _find_writer(host, os.path.realpath(disk.path)) if disk.path else ""
         if writer:
-            raise UserError(f"{target}: {path} is in use on this node by {writer}")
+            raise UserError(about(target, f"{path} is in use on this node by {writer}"))
         with layers.reach(host, disk, write=True) as access:
             if disk.path and not access.launcher and host.kind(path) == "block device":
                 # Refused for what is mounted or part of another device, and by DRBD where it is not primary.
@@ -230,16 +230,16 @@ def _try_to_open(host: Host, target: str, disk: Disk) -> tuple[Disk, int]:
             with qemu_nbd.serve_image(host, access) as (_uri, found):
                 pass
     except layers.LayerError as error:
-        raise UserError(f"{target}: cannot write {path}: {error} (--as FOLDER restores it to a file)") from None
+        raise UserError(about(target, f"cannot write {path}: {error} (--as FOLDER restores it to a file)")) from None
     except OSError as error:
         remedy = (
             "run the command on the node where DRBD is primary; see " + advise("kvmha drbd status")
             if path.startswith("/dev/drbd")
             else ""
         )
-        raise UserError(f"{target}: cannot write {path} on this node: {error.strerror}", remedy) from None
+        raise UserError(about(target, f"cannot write {path} on this node: {error.strerror}"), remedy) from None
     except CommandError as error:
-        raise UserError(f"{target}: cannot write {path} on this node: {error}") from None
+        raise UserError(about(target, f"cannot write {path} on this node: {error}")) from None
     return disk, found
 
 
@@ -261,7 +261,7 @@ def refuse_locked(host: Host, disks: Sequence[GuestDisk]) -> None:
             with layers.reach(host, disk.disk, write=True) as access, qemu_nbd.open_image(host, access):
                 pass
         except (CommandError, OSError) as error:
-            raise UserError(f"{disk.target}: cannot write {disk.path} on this node: {error}") from None
+            raise UserError(about(disk.target, f"cannot write {disk.path} on this node: {error}")) from None
 
 
 def write_disks(
@@ -285,7 +285,7 @@ def write_disks(
     try:
         keep_stopped(host, guest, ",".join(disk.target for disk in disks), snapshot)
     except CommandError as error:
-        raise UserError(f"{guest}: cannot tell the cluster to keep it stopped: {error} (try again)") from None
+        raise UserError(about(guest, f"cannot tell the cluster to keep it stopped: {error} (try again)")) from None
     operation.note_change()
     with contextlib.ExitStack() as held:
         try:
@@ -317,7 +317,7 @@ def _confirm_note(host: Host, guest: str) -> None:
     except CommandError as error:
         reason = str(error)
     if reason:
-        raise UserError(f"{guest}: " + reason)
+        raise UserError(about(guest, reason))
 
 
 def keep_stopped(host: Host, guest: str, note: str, snapshot: str = "") -> None:

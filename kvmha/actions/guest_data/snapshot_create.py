@@ -14,7 +14,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, DiskSnapshot
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.block import lvm
 
 if TYPE_CHECKING:
@@ -134,4 +134,4 @@ class SnapshotMaker:
             return
         if self.problems:
             raise CommandError((f"{guest}:",), f"no snapshot made: {'; '.join(self.problems)}")
-        raise NotThinError(f"{guest}: {next(iter(self.errors.values()))}")
+        raise NotThinError(about(guest, f"{next(iter(self.errors.values()))}"))

@@ -12,7 +12,7 @@ from kvmha.host import CommandMissing
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.replica import IN_STEP, PRIMARY
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -69,9 +69,9 @@ def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] =
         is_device = host.exists(path) and host.kind(path) == "block device"
         major, minors[target] = host.device_number(path) if is_device else (0, 0)
         if major != DRBD_MAJOR or image_format != "raw":
-            raise NotThinError(f"{guest}: {target} is not a raw disk on DRBD, a qcow2 image or an RBD image")
+            raise NotThinError(about(guest, f"{target} is not a raw disk on DRBD, a qcow2 image or an RBD image"))
     if not minors:
-        raise NotThinError(f"{guest}: has no disk")
+        raise NotThinError(about(guest, "has no disk"))
     replicas = drbd.parse_events(host.run(*drbd.events_argv(statistics=True), timeout=TIMEOUT_S).out)
     by_minor = {volume.minor: (replica, volume) for replica in replicas for volume in replica.volumes}
     disks = []
@@ -80,13 +80,15 @@ def find_disks(host: Host, guest: str, definition: str, without: Sequence[str] =
         can_be_held = is_closed and bool(held_disks.query_closed(host, [paths[target]]))
         if is_closed and (not can_be_held or any(peer.role == PRIMARY for peer in by_minor[minor][0].peers)):
             raise UserError(
-                f"{guest}: {target} is not primary on this node",
+                about(guest, f"{target} is not primary on this node"),
                 "run the command on the primary node",
                 "see " + advise("kvmha drbd status"),
             )
         replica, volume = by_minor[minor]
         if any(peer.role == PRIMARY for peer in replica.peers):
-            raise UserError(f"{guest}: {replica.resource} is primary on two nodes (wait for the end of the migration)")
+            raise UserError(
+                about(guest, f"{replica.resource} is primary on two nodes (wait for the end of the migration)")
+            )
         size = (volume.size_kib or 0) * 1024
         disks.append(
             ReplicatedDisk(

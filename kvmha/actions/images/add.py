@@ -20,6 +20,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_img
 
@@ -66,7 +67,7 @@ def _complete(order: ImageOrder) -> ImageOrder:
     """Return an order with its name. Raises UserError."""
     name = order.name or ("" if order.source == sources.STDIN else sources.suggest_name(order.source))
     if not name:
-        raise UserError(f"{sources.describe(order.source)}: the image needs a name (give one with --name)")
+        raise UserError(about(sources.describe(order.source), "the image needs a name (give one with --name)"))
     if not catalog.NAME.fullmatch(name):
         expected = "up to 160 letters, digits, and . _ + -, with a letter or digit first, such as debian-13.iso"
         raise UserError(f'--name: not valid: "{name}" (expected {expected})')

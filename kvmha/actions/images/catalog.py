@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, no_such
 from kvmha.record import Record, plain
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
@@ -105,7 +105,7 @@ def refuse_other(known: Image | None, sha256: str) -> None:
     """Raise UserError if the cluster has an image of a name, and with other content."""
     if known is not None and known.sha256 != sha256:
         remedy = "choose another name with --name, or run " + advise(f"kvmha image remove {known.name}") + " first"
-        raise UserError(f"{known.name}: the cluster has another image of that name", remedy)
+        raise UserError(about(known.name, "the cluster has another image of that name"), remedy)
 
 
 def remove(root: Element, image: Image, nodes: Iterable[str]) -> None:
@@ -126,7 +126,7 @@ def require(path: str, root: Element) -> None:
     name = name_image(path)
     if name and path not in (image.path for image in read(cib.read_records(root)).values()):
         raise UserError(
-            f"{name}: the image was removed in the meantime",
+            about(name, "the image was removed in the meantime"),
             advise("kvmha image add FILE", "adds it again", blanks=["FILE"]),
         )
 
@@ -135,11 +135,11 @@ def _parse(name: str, text: str) -> Image:
     try:
         values = json.loads(text)
         if values.pop("format") > FORMAT:
-            raise UserError(f"{name}: written by a newer kvmha (upgrade kvmha on this node)")
+            raise UserError(about(name, "written by a newer kvmha (upgrade kvmha on this node)"))
         image: Image = from_plain(Image, values)
         if not FILE.fullmatch(image.file):
             raise ValueError("no valid name and digest")
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         remedy = "delete that cluster property with crm_attribute, then add the image again"
-        raise UserError(f"{name}: this record of an image cannot be parsed: {error} ({remedy})") from None
+        raise UserError(about(name, f"this record of an image cannot be parsed: {error} ({remedy})")) from None
     return image

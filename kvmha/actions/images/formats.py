@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.remedy import about
 from kvmha.tools.qemu import qemu_img
 
 if TYPE_CHECKING:
@@ -45,7 +46,7 @@ def read_disk_image(
     try:
         info = "" if other else host.run(*qemu_img.probe_argv(path), timeout=INFO_TIMEOUT_S).out
     except CommandError as error:
-        raise UserError(f"{subject}: {error}") from None
+        raise UserError(about(subject, error)) from None
     if other := other or qemu_img.parse_backing(info):
         remedy = "if you trust the image, merge it into one file with qemu-img convert, and use that file"
         raise UserError(f"{subject} keeps part of its data in {other!r} too ({remedy})")

@@ -15,7 +15,7 @@ from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER
 from kvmha.errors import UserError
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.stored_json import from_plain
 
 if TYPE_CHECKING:
@@ -130,7 +130,7 @@ def fetch(access: NodeAccess, image: Image, holders: Iterable[str], say: Say = s
             errors.append(f"the copy from {node} is {'damaged' if draft.size == image.size else 'cut off'}")
     problem = ", ".join(errors) or "no online node has the image"
     raise UserError(
-        f"{image.name}: {problem}", "add its file again with " + advise("kvmha image add FILE", blanks=["FILE"])
+        about(image.name, problem), "add its file again with " + advise("kvmha image add FILE", blanks=["FILE"])
     )
 
 
@@ -159,7 +159,7 @@ def provide(store: GuestStore, name: str, kind: str, *, option: str, nodes: Coll
     image = catalog.find(live, name, option=option)
     access = NodeAccess(store.host, safety.own_node(store.host, status))
     if image.kind != kind:
-        raise UserError(f"{option}: {name} is {catalog.NOUNS[image.kind]} (expected {catalog.NOUNS[kind]})")
+        raise UserError(about(option, f"{name} is {catalog.NOUNS[image.kind]} (expected {catalog.NOUNS[kind]})"))
     wanted = safety.list_online(status, nodes)
     answers = query(access, live, safety.list_online(status))
     holders = [node for node, answer in answers.items() if answer.has(image)]
@@ -167,7 +167,7 @@ def provide(store: GuestStore, name: str, kind: str, *, option: str, nodes: Coll
     lacking = [node for node in wanted if answers[node].lacks(image) and node not in errors]
     if not holders and not errors:
         raise UserError(
-            f"{option}: no online node has the image {name}",
+            about(option, f"no online node has the image {name}"),
             "add its file again with " + advise("kvmha image add FILE", blanks=["FILE"]),
         )
     if lacking:

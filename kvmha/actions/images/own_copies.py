@@ -13,7 +13,7 @@ from kvmha.nodes import lock, own_name
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage import guest_user
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def no_room_error(name: str, node: str, size: int, room: int) -> UserError:
     """Return the error for an image that does not fit on a node."""
     sizes = f"needs {format_bytes(size)}, and {node} has {format_bytes(room)} for it in {FOLDER}"
     return UserError(
-        f"{name}: the image {sizes}",
+        about(name, f"the image {sizes}"),
         "free some space there, or remove another image with " + advise("kvmha image remove NAME", blanks=["NAME"]),
     )
 
@@ -92,7 +92,9 @@ def hold(host: Host, name: str, *, timeout: float = lock.WAIT_S) -> Iterator[Non
     """Be the only one on this node who writes or removes files of an image; no draft stays. Raises HeldError."""
     with lock.try_to_hold(host, _lock_path(name), timeout=timeout) as is_taken:
         if not is_taken:
-            raise lock.HeldError(f"{name}: another command writes the image on {own_name(host)}", "wait for its end")
+            raise lock.HeldError(
+                about(name, f"another command writes the image on {own_name(host)}"), "wait for its end"
+            )
         try:
             yield
         finally:

@@ -11,7 +11,7 @@ from kvmha.actions.images.add import ImageChange
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
 
 if TYPE_CHECKING:
@@ -56,4 +56,4 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
 def _refuse_used(name: str, guests: Sequence[str]) -> None:
     if guests:
         remedy = "eject it first: " + advise(f"kvmha guest cdrom {guests[0]} --eject")
-        raise UserError(f"{name}: the image is in a drive of {', '.join(guests)}", remedy)
+        raise UserError(about(name, f"the image is in a drive of {', '.join(guests)}"), remedy)

@@ -12,6 +12,7 @@ from kvmha.actions.images import catalog
 from kvmha.errors import UserError, cannot_read
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -66,7 +67,7 @@ def open_source(host: Host, source: str) -> Iterator[Source]:
     else:
         try:
             if host.kind(source) == "folder":
-                raise UserError(f"{source}: is a folder (expected the file of an image)")
+                raise UserError(about(source, "is a folder (expected the file of an image)"))
             size, fd = host.size(source), host.open_to_read(source)
         except OSError as error:
             raise cannot_read(source, error) from None

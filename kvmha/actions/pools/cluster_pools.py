@@ -23,7 +23,7 @@ from kvmha.policy.claims import READ
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_state import PRUNE_NOW
 from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 
@@ -182,7 +182,7 @@ class ClusterPools:
             live = cib.read_records(root)
             known = [disk for disk in pool_disks.read(live).values() if disk.id == planned.id]
             if any(disk.state == pools.DELETING for disk in known) or (planned.state != MAKING and not known):
-                raise UserError(f"{planned.name}: deleted in the meantime")
+                raise UserError(about(planned.name, "deleted in the meantime"))
             reserved[0] = known[0].replace(unused_since=0.0) if known else self._locate(planned, live)
             pool_disks.write(root, reserved[0])
 

@@ -24,7 +24,7 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import pools, thin_layout
 from kvmha.policy.pools import MADE, MAKING, MISSING, READY, PoolUse
 from kvmha.policy.replica import IN_STEP
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands
@@ -259,7 +259,7 @@ class DrbdStorage(PoolStorage):
     def make(self, disk: PoolDisk, node: str) -> None:
         """Make the replicas, and have the cluster run them; a DRBDPrimary on that node."""
         if node not in (*disk.nodes, *disk.diskless):
-            raise UserError(f"{disk.name}: no replica on {node} (replicas: {', '.join(disk.nodes)})")
+            raise UserError(about(disk.name, f"no replica on {node} (replicas: {', '.join(disk.nodes)})"))
         document = cib.query_document(self.host)
         ban = None
         banned = replica_bans.read(document.records, disk)
@@ -277,7 +277,7 @@ class DrbdStorage(PoolStorage):
                 ban = functools.partial(replica_bans.write, disk=disk, node=self.absent, reason=MISSING)
         elif node in banned:
             raise UserError(
-                f"{disk.name}: its replica on {node} has to catch up", "run " + advise(f"kvmha pool repair {node}")
+                about(disk.name, f"its replica on {node} has to catch up"), "run " + advise(f"kvmha pool repair {node}")
             )
         drbd_resources.start_on(self.host, self.describe(disk), node, disk.guest, ban)
 
@@ -383,8 +383,11 @@ class DrbdStorage(PoolStorage):
         """Refuse a disk whose replicas are not all current, and for a capture one that lacks any, or has unequal."""
         if is_captured and not set(self.nodes) <= set(disk.nodes):
             raise UserError(
-                f"{disk.name}: has replicas on {', '.join(disk.nodes)} only, but a clone in this pool needs one on "
-                "each of the pool's nodes (clone it to another pool)"
+                about(
+                    disk.name,
+                    f"has replicas on {', '.join(disk.nodes)} only, but a clone in this pool needs one on "
+                    "each of the pool's nodes (clone it to another pool)",
+                )
             )
         try:
             self._require_in_step(disk, must_be_equal=is_captured)
@@ -395,8 +398,11 @@ class DrbdStorage(PoolStorage):
         """Give each node a volume that shares the blocks of its replica of the origin."""
         if not set(disk.nodes) <= set(origin.nodes):
             raise UserError(
-                f"{origin.name}: has replicas on {', '.join(origin.nodes)} only, but a clone in this pool needs one on "
-                "each of the pool's nodes (clone it to another pool)"
+                about(
+                    origin.name,
+                    f"has replicas on {', '.join(origin.nodes)} only, but a clone in this pool needs one on "
+                    "each of the pool's nodes (clone it to another pool)",
+                )
             )
         nodes = self._without_absent(*disk.nodes)
         if any(self.on_each(nodes, lambda node: data_volume(disk) in node.query_volumes())):
@@ -442,7 +448,7 @@ class DrbdStorage(PoolStorage):
             replicas = filter(None, self.on_each(nodes, lambda node: node.query_replica(disk)))
             users += [f"{self.off}, still connected" for each in replicas if any(peer.agrees for peer in each.peers)]
         if users:
-            raise UserError(f"{disk.name}: in use by {', '.join(users)} (it was not deleted)")
+            raise UserError(about(disk.name, f"in use by {', '.join(users)} (it was not deleted)"))
         if drbd_resources.is_configured(root, disk.name):
             drbd_resources.remove(self.host, disk.name)
         self.on_each(nodes, lambda node: node.remove(disk, has_volumes=node.name in disk.nodes))

@@ -15,6 +15,7 @@ from kvmha.actions.pools.storage import PoolStorage
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.pools import MAKING, PoolUse
+from kvmha.remedy import about
 from kvmha.storage import guest_user
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.linux import mountinfo
@@ -97,7 +98,7 @@ class FolderStorage(PoolStorage):
             try:
                 self._run(disk.place, *qemu_io.try_lock_argv(disk.source))
             except CommandFailed as error:
-                raise UserError(f"{disk.source}: may be in use: {error} (it was not deleted)") from None
+                raise UserError(about(disk.source, f"may be in use: {error} (it was not deleted)")) from None
             self._run(disk.place, "rm", "-f", "--", disk.source, timeout=WORK_TIMEOUT_S)
 
     def make_element(self, disk: PoolDisk) -> ElementTree.Element:

@@ -16,7 +16,7 @@ from kvmha.errors import UserError, advise_again
 from kvmha.host import CommandError, ending_with_us
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.ocf.agent import OcfError
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.resources.drbd import held_role
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import attrd_updater, cib, promotion_constraints
@@ -68,7 +68,7 @@ def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> 
         promoted = attrd_updater.query_all(host, HELD_ROLE_PREFIX + name, timeout=TIMEOUT_S) or {}
         for other in sorted(promoted.keys() - {node}):
             remedy = "a guest or a command uses it there: wait until that ends, or see " + advise("kvmha drbd status")
-            raise UserError(f"{name}: is Primary on {other}", remedy)
+            raise UserError(about(name, f"is Primary on {other}"), remedy)
         current = [each.name for each in status.nodes if each.is_online and is_current_on(each.attributes, [name])]
         if node not in current:
             remedy = (
@@ -76,7 +76,7 @@ def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> 
                 if current
                 else "see " + advise("kvmha drbd status")
             )
-            raise UserError(f"{name}: its replica on {node} is down, or not current", remedy)
+            raise UserError(about(name, f"its replica on {node} is down, or not current"), remedy)
     return held
 
 

@@ -15,7 +15,7 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN
 from kvmha.policy.pools import DELETING, KEPT_S
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import PROPERTY
@@ -61,7 +61,7 @@ class Prune:
         found = disk_users.query_users(pools, cib.query_document(pools.host))
         if self._only is not None and self._is_now and (users := found.users.get(self._only.name)):
             raise UserError(
-                f"{self._only.name}: in use by {', '.join(users)}",
+                about(self._only.name, f"in use by {', '.join(users)}"),
                 advise("kvmha disk remove GUEST DISK", "removes it from a guest", blanks=["GUEST", "DISK"]),
             )
         for disk in [self._only] if self._only else sorted(pools.disks.values(), key=lambda each: each.name):

@@ -21,7 +21,7 @@ from kvmha.policy.pools import DELETING, MADE, MISSING, READY, TOO_SMALL
 from kvmha.policy.repair_plan import MAKE, NO_ROOM, WAIT, LackingReplica
 from kvmha.policy.replica import DISKLESS
 from kvmha.record import Record
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import about, advise, join, with_remedy
 from kvmha.tools.pacemaker import cib, crm_resource
 
 if TYPE_CHECKING:
@@ -200,7 +200,7 @@ class _PoolRepair:
                     # What it shares with its base may all be overwritten.
                     copying += max(source.used - (0 if own.origin else own.used), 0)
             elif source is None and not ban and not self._is_background:
-                raise UserError(f"{name}: no other node has current data", "see " + advise("kvmha drbd status"))
+                raise UserError(about(name, "no other node has current data"), "see " + advise("kvmha drbd status"))
             elif source is None and ban:
                 self._verdicts[name] = WAIT
                 self.sourceless.append(name)

@@ -17,6 +17,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy import split_brain
 from kvmha.policy.replica import CONNECTED, STANDALONE
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.resources.drbd import peer_data_store, split_brain_mark
 from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.stored_json import from_plain
@@ -94,7 +95,7 @@ class Discard:
         self._access = NodeAccess(local.host, local.node)
         refusal = split_brain.why_not_discard(replicas, victim)
         if refusal:
-            raise UserError(f"{self.resource}: not changed: {refusal}")
+            raise UserError(about(self.resource, f"not changed: {refusal}"))
         self.is_whole = is_whole or _is_taken_for_newer(self.host, self.resource, replicas, victim)
         self.open_commands: list[OpenCommand] = []
         self.missing_nodes: list[str] = []
@@ -215,7 +216,7 @@ class Discard:
     def _discard_local_data(self) -> None:
         local = self._local
         if local.replica.is_promoted:
-            raise UserError(f"{self.resource}: promoted on this node (stop what uses it first)")
+            raise UserError(about(self.resource, "promoted on this node (stop what uses it first)"))
         # Before anything is changed: a crash in the middle must not leave this data as the valid one.
         holders = tuple(peer for peer in local.peers if peer not in local.clients)
         peer_data_store.give_up_data(self.host, self.resource, holders, self.host.wall_clock())

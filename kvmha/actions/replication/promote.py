@@ -15,7 +15,7 @@ from kvmha.policy import data_loss, promotion
 from kvmha.policy.formats import format_duration
 from kvmha.policy.replica import STANDALONE
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.resources.drbd import cluster_nodes, handler_call, held_role, peer_data_store, replica_state
 from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.tools import drbd
@@ -85,7 +85,7 @@ def check_promotion(host: Host, resource: str) -> PromotionCheck:
 def refuse_objection(check: PromotionCheck) -> None:
     """Raise UserError if the loss cannot be accepted, as a peer is in use."""
     if check.objection:
-        raise UserError(f"{check.local.resource}: not changed: {check.objection}")
+        raise UserError(about(check.local.resource, f"not changed: {check.objection}"))
 
 
 def describe_steps(check: PromotionCheck) -> list[str]:

@@ -26,6 +26,7 @@ from kvmha.policy.guest import PROOF_UUID, GuestIdentity
 from kvmha.policy.start_checks import MemoryNeed
 from kvmha.policy.units import MIB
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.domain import foreign_definition, proof_definition
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.domain.moved_definition import ANY_NETWORK
@@ -165,7 +166,7 @@ def refuse_no_room(host: Host, copies: Sequence[GuestCopy]) -> None:
     if reason:
         sizes = ", ".join(f"{copy.guest} ({copy.memory_kib >> 10} MiB)" for copy in copies)
         remedy = "name fewer guests, or use another node" if len(copies) > 1 else "use another node"
-        raise UserError(f"{sizes}: not enough capacity: {reason} ({remedy})")
+        raise UserError(about(sizes, f"not enough capacity: {reason} ({remedy})"))
 
 
 @contextlib.contextmanager
@@ -175,8 +176,10 @@ def hold_copy(host: Host, copy: GuestCopy) -> Iterator[str]:
     with lock.try_to_hold(host, path, timeout=LOCK_LIMIT) as is_free:
         if not is_free:
             raise UserError(
-                f"{copy.identity.name}: this copy runs on this node already (end the kvmha command that started it, "
-                "or use another node)"
+                about(
+                    copy.identity.name,
+                    "this copy runs on this node already (end the kvmha command that started it, or use another node)",
+                )
             )
         yield path
 

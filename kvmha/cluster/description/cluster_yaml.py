@@ -23,6 +23,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.secret_names import HIDDEN
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, cib_names
 from kvmha.tools.pacemaker.cib import escaping, pool_disks
@@ -156,11 +157,11 @@ def read_text(host: Host, path: str) -> str:
     try:
         return host.read_user_text(path)
     except FileNotFoundError as error:
-        raise UserError(f"{path}: cannot read: {error.strerror} (expected the path of a cluster.yaml)") from error
+        raise UserError(about(path, f"cannot read: {error.strerror} (expected the path of a cluster.yaml)")) from error
     except OSError as error:
         if error.errno == errno.EILSEQ:
             raise DescriptionError(path, [Mistake(line=1, place="", message=str(error.strerror))]) from None
-        raise UserError(f"{path}: cannot read: {error.strerror}") from error
+        raise UserError(about(path, f"cannot read: {error.strerror}")) from error
 
 
 def parse(

@@ -7,6 +7,7 @@ import os
 from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -76,13 +77,13 @@ def _refuse_unwritable(folder: str, option: str) -> None:
 
 
 def _write_error(folder: str, option: str, reason: str) -> UserError:
-    return UserError(f"{folder}: cannot write: {reason} (give {option} a folder that can be written)")
+    return UserError(about(folder, f"cannot write: {reason} (give {option} a folder that can be written)"))
 
 
 def _former_files(host: Host, folder: str, option: str) -> list[str]:
     """Return the files of an earlier rendering. Raises UserError for a folder that holds anything else."""
     if host.exists(folder) and not os.path.isdir(folder):
-        raise UserError(f"{folder}: not a folder (give {option} a folder that is new or empty)")
+        raise UserError(about(folder, f"not a folder (give {option} a folder that is new or empty)"))
     first = [name for name in host.list_names(folder) if name != DRAFT_FOLDER]
     if first and MANIFEST not in first:
         # Before everything below it is read, which may be a whole disk.

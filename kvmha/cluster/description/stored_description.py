@@ -14,7 +14,7 @@ from kvmha.cluster.description import cluster_yaml, description_text
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.record import plain
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 
@@ -60,11 +60,11 @@ def read_text(live: cib.Cib) -> str | None:
         text = str(content["text"])
     except (ValueError, KeyError, TypeError, zlib.error):
         raise UserError(
-            f"{SOURCE}: damaged in the cluster's configuration",
+            about(SOURCE, "damaged in the cluster's configuration"),
             advise("kvmha cluster apply cluster.yaml", "writes it again", blanks=["cluster.yaml"]),
         ) from None
     if is_newer:
-        raise UserError(f"{SOURCE}: written by a newer kvmha (upgrade kvmha on this node)")
+        raise UserError(about(SOURCE, "written by a newer kvmha (upgrade kvmha on this node)"))
     return text
 
 

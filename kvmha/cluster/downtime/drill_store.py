@@ -14,7 +14,7 @@ from kvmha.cluster.downtime.drill_records import DrillOrder, Outcome
 from kvmha.errors import UserError
 from kvmha.nodes import lock
 from kvmha.record import plain
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.stored_json import WrongJson, from_plain
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ def read_record(host: Host, drill_id: str) -> dict[str, Any]:
             f"no such drill on this node: {drill_id}", advise("kvmha drill history", "lists them")
         ) from None
     except ValueError as error:
-        raise UserError(f"{file_path(drill_id)}: cannot read: {error}") from None
+        raise UserError(about(file_path(drill_id), f"cannot read: {error}")) from None
 
 
 def find_runner(host: Host) -> tuple[int, str]:
@@ -162,7 +162,7 @@ def read_outcome(host: Host, drill_id: str) -> Outcome:
     """Return a drill's outcome. Raises UserError for one that did not finish."""
     record = read_record(host, drill_id)
     if "outcome" not in record:
-        raise UserError(f"{drill_id}: no report: the drill did not finish (state: {record.get('state')})")
+        raise UserError(about(drill_id, f"no report: the drill did not finish (state: {record.get('state')})"))
     return parse_outcome(record["outcome"])
 
 

@@ -20,7 +20,7 @@ from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
@@ -70,9 +70,11 @@ def gather_cluster_facts(
             return _with_defined_memory(host, facts_from_description(wanted).replace(nodes=nodes)), ()
     except corosync_conf.CorosyncConfError as error:
         if sources.cib and not sources.corosync_conf and not sources.is_live:
-            raise UserError(f"{sources.cib}: its corosync.conf: {error}", "give another with --corosync-conf") from None
+            raise UserError(
+                about(sources.cib, f"its corosync.conf: {error}"), "give another with --corosync-conf"
+            ) from None
         path = sources.corosync_conf or corosync_conf.PATH
-        raise UserError(f"{path}: {error} (corosync -t -c {path} has the details)") from None
+        raise UserError(about(path, f"{error} (corosync -t -c {path} has the details)")) from None
     except DrbdConfError as error:
         raise UserError(f"DRBD's configuration: {error}", advise("drbdadm dump", "has the details")) from None
     problems: tuple[str, ...] = ()
@@ -135,7 +137,7 @@ def _read_saved_facts(host: Host, sources: CheckSources, nodes: tuple[NodeFacts,
     # The file is read as it is: what corosync refuses, such as a byte-order mark, is a finding.
     conf = read_text_file(host, sources.corosync_conf) if sources.corosync_conf else None
     if conf is not None and not corosync_conf.parse(conf).section("totem").values:
-        raise UserError(f"{sources.corosync_conf}: not a corosync.conf: no totem section")
+        raise UserError(about(sources.corosync_conf, "not a corosync.conf: no totem section"))
     cib = None
     if sources.cib:
         saved = cluster_report.read(host, sources.cib)

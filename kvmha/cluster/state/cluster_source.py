@@ -17,7 +17,7 @@ from kvmha.policy import backup_records, fencing_proof
 from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.policy.site import describe_pulled
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
@@ -155,8 +155,11 @@ def _check_node_states(root: Element, source: str) -> None:
     if root.find("status/node_state") is None:
         lacks = "state of its nodes" if root.find("configuration/nodes/node") is not None else "nodes"
         raise UserError(
-            f"{source}: the CIB has no {lacks} (give the output of cibadmin --query on a node of the cluster, "
-            "not the file in /var/lib/pacemaker/cib)"
+            about(
+                source,
+                f"the CIB has no {lacks} (give the output of cibadmin --query on a node of the cluster, "
+                "not the file in /var/lib/pacemaker/cib)",
+            )
         )
 
 
@@ -190,7 +193,7 @@ def _make_snapshot_reader(
                 configured=configured,
             )
         except corosync_conf.CorosyncConfError as error:
-            raise UserError(f"{files.corosync_conf or files.cib or corosync_conf.PATH}: {error}") from None
+            raise UserError(about(files.corosync_conf or files.cib or corosync_conf.PATH, error)) from None
         _check_voters(snapshot, files.corosync_conf, files.cib)
         _check_description(snapshot, wanted, files.description or DESCRIPTION)
         has_device = snapshot.quorum is not None and snapshot.quorum.device is not None
@@ -286,11 +289,14 @@ def _check_voters(snapshot: ClusterSnapshot, conf: str | None, cib: str | None) 
     voters = [voter.name for voter in snapshot.quorum.voters] if snapshot.quorum is not None else []
     members = [node.name for node in snapshot.members]
     if conf and not voters:
-        raise UserError(f"{conf}: no nodelist (give the corosync.conf of the cluster)")
+        raise UserError(about(conf, "no nodelist (give the corosync.conf of the cluster)"))
     if voters and members and not set(voters) & set(members):
         raise UserError(
-            f"{conf or cib or corosync_conf.PATH}: corosync.conf of another cluster, with the nodes "
-            f"{', '.join(voters)} (give the corosync.conf of {', '.join(members)} with --corosync-conf)"
+            about(
+                conf or cib or corosync_conf.PATH,
+                f"corosync.conf of another cluster, with the nodes "
+                f"{', '.join(voters)} (give the corosync.conf of {', '.join(members)} with --corosync-conf)",
+            )
         )
 
 
@@ -333,8 +339,11 @@ def _check_description(snapshot: ClusterSnapshot, wanted: ClusterDescription | N
     """Raise UserError for the description of another cluster."""
     if wanted is not None and snapshot.cluster and wanted.cluster != snapshot.cluster:
         raise UserError(
-            f"{path}: describes the cluster {wanted.cluster}, but this cluster is {snapshot.cluster} (give this "
-            "cluster's description, or no description)"
+            about(
+                path,
+                f"describes the cluster {wanted.cluster}, but this cluster is {snapshot.cluster} (give this "
+                "cluster's description, or no description)",
+            )
         )
 
 

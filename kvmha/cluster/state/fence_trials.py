@@ -14,7 +14,7 @@ from kvmha.host import CommandError, CommandFailed, CommandTimeout
 from kvmha.policy import fencing_levels, fencing_proof, level_proofs, level_tests
 from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.fencing import agent_errors, fence_agent
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_attribute
@@ -259,9 +259,9 @@ def select_level(facts: Facts, target: str, node: str, number: int = 0) -> Level
     if chosen is not None:
         return chosen
     if level_proofs.list_resetting(levels):
-        raise UserError(f"{target}: no fence device switches its power", advise_self_fencing(target))
+        raise UserError(about(target, "no fence device switches its power"), advise_self_fencing(target))
     raise UserError(
-        f"{target}: no fence device may be used from {node} (check the devices and their location constraints)"
+        about(target, f"no fence device may be used from {node} (check the devices and their location constraints)")
     )
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
 from kvmha.policy.node_facts import NodeFacts, parse_node_facts
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -42,4 +43,4 @@ def read_facts_file(host: Host, path: str) -> NodeFacts:
     except OSError as error:
         raise cannot_read(path, error) from error
     except ValueError:
-        raise UserError(f"{path}: not the output of kvmha cluster facts (run it on the node again)") from None
+        raise UserError(about(path, "not the output of kvmha cluster facts (run it on the node again)")) from None

@@ -20,6 +20,7 @@ from kvmha.policy import backup_plan, time_window
 from kvmha.policy.drill_gates import GATES, BackupState, DrillContext
 from kvmha.policy.fencing_proof import format_age
 from kvmha.record import Record
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -56,7 +57,7 @@ def read_preconditions(host: Host) -> Preconditions:
     except FileNotFoundError:
         return Preconditions()
     except OSError as error:
-        raise UserError(f"{CONFIGURATION_FILE}: cannot read: {error.strerror}") from error
+        raise UserError(about(CONFIGURATION_FILE, f"cannot read: {error.strerror}")) from error
     values: dict[str, str] = {}
     for number, line in enumerate(text.splitlines(), 1):
         fields = line.strip().split(None, 1)

@@ -9,6 +9,7 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.policy import site_records
 from kvmha.policy.site import SiteState
 from kvmha.policy.site_switch import WATCH, Watch
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -33,10 +34,10 @@ def read_machine_state(host: Host) -> SiteState:
     except OSError as error:
         raise cannot_read(PATH, error) from None
     except (ValueError, RecursionError) as error:
-        raise UserError(f"{PATH}: damaged: {error}") from None
+        raise UserError(about(PATH, f"damaged: {error}")) from None
     if not isinstance(values, dict):
-        raise UserError(f"{PATH}: damaged: not a JSON object")
+        raise UserError(about(PATH, "damaged: not a JSON object"))
     try:
         return site_records.parse_state(values)
     except ValueError as error:
-        raise UserError(f"{PATH}: {error}") from None
+        raise UserError(about(PATH, error)) from None

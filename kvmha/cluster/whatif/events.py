@@ -37,6 +37,7 @@ from kvmha.policy.cluster_snapshot import MEMBER, ClusterSnapshot
 from kvmha.policy.failover import FailureEvent
 from kvmha.policy.units import MIB, TIB, parse_size
 from kvmha.record import Record
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -77,7 +78,7 @@ def parse(event_words: Sequence[str], snapshot: ClusterSnapshot) -> tuple[tuple[
         values = tuple(left[: len(names)])
         left = left[len(names) :]
         if len(values) < len(names) or any(value in EVENTS or value == THEN for value in values):
-            raise UserError(f"{word}: {' and '.join(names)} missing (such as: {word} {' '.join(names)})")
+            raise UserError(about(word, f"{' and '.join(names)} missing (such as: {word} {' '.join(names)})"))
         event = Event(word=word, values=values)
         _check_event(event, snapshot)
         phases[-1].append(event)
@@ -124,7 +125,7 @@ def _check_node(event: Event, name: str, snapshot: ClusterSnapshot) -> None:
     if node is None:
         raise no_such("node", name, [other.name for other in snapshot.nodes], option=event.word)
     if node.kind != MEMBER and event.word in (KILL, UNPLUG, CUT, FAIL_FENCING, LINK_LOST):
-        raise UserError(f"{event.word}: {name} is a remote node (give the node on which its resource runs)")
+        raise UserError(about(event.word, f"{name} is a remote node (give the node on which its resource runs)"))
 
 
 def _check_node_state(event: Event, name: str, snapshot: ClusterSnapshot) -> None:
@@ -132,7 +133,7 @@ def _check_node_state(event: Event, name: str, snapshot: ClusterSnapshot) -> Non
     if node is None:
         return
     if event.word in (KILL, UNPLUG, CUT, STANDBY, LOSE_STORAGE) and not node.is_online:
-        raise UserError(f"{event.word}: {name} is already offline")
+        raise UserError(about(event.word, f"{name} is already offline"))
     if event.word == STANDBY and node.is_standby:
         raise UserError(f"standby: {name} is already in standby")
     if event.word == ONLINE and not node.is_standby:
@@ -144,9 +145,9 @@ def _check_resource(event: Event, name: str, snapshot: ClusterSnapshot) -> None:
         return
     inside = ", ".join(resource.name for resource in snapshot.resources if resource.parent == name)
     if inside:
-        raise UserError(f"{event.word}: {name} is a group or a clone (resources in it: {inside})")
+        raise UserError(about(event.word, f"{name} is a group or a clone (resources in it: {inside})"))
     guests = ", ".join(guest.name for guest in snapshot.guests) or "none"
-    raise UserError(f"{event.word}: no such resource: {name} (guests: {guests})")
+    raise UserError(about(event.word, f"no such resource: {name} (guests: {guests})"))
 
 
 def _check_resource_state(event: Event, name: str, snapshot: ClusterSnapshot) -> None:
@@ -183,7 +184,7 @@ def _check_phase(phase: list[Event], snapshot: ClusterSnapshot) -> None:
     affected_nodes = [event.values[0] for event in phase if event.word in (KILL, UNPLUG, CUT, STANDBY, ONLINE)]
     for name in affected_nodes:
         if affected_nodes.count(name) > 1:
-            raise UserError(f'{name}: two events at the same time (put "then" between them)')
+            raise UserError(about(name, 'two events at the same time (put "then" between them)'))
     moved = [event.values[0] for event in phase if event.word == MIGRATE]
     for name in moved:
         if moved.count(name) > 1:

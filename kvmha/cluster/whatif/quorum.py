@@ -12,6 +12,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.policy import quorum
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon
 
@@ -93,14 +94,16 @@ def _read_settings(host: Host, conf_path: str | None) -> QuorumSettings:
     try:
         root = corosync_conf.parse(read_text_file(host, path))
     except corosync_conf.CorosyncConfError as error:
-        raise UserError(f"{path}: {error} (corosync -t -c {path} has the details)") from None
+        raise UserError(about(path, f"{error} (corosync -t -c {path} has the details)")) from None
     if why := corosync_conf.votes_error(root):
-        raise UserError(f"{path}: {why}")
+        raise UserError(about(path, why))
     ring = ring_facts(root)
     if not ring.nodes:
-        raise UserError(f"{path}: no nodelist (give the corosync.conf of the cluster)")
+        raise UserError(about(path, "no nodelist (give the corosync.conf of the cluster)"))
     if ring.quorum.provider != "corosync_votequorum":
-        raise UserError(f"{path}: quorum.provider: {ring.quorum.provider or 'missing'} (expected corosync_votequorum)")
+        raise UserError(
+            about(path, f"quorum.provider: {ring.quorum.provider or 'missing'} (expected corosync_votequorum)")
+        )
     return quorum_settings(ring, {} if conf_path or all(node.name for node in ring.nodes) else _names_by_id(host))
 
 

@@ -10,7 +10,7 @@ from kvmha.features.adopt import adopt_parameters, adopt_utilization
 from kvmha.ocf.tracing import TRACE_PARAMS
 from kvmha.policy import firmware_copies
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker.cib import editor, own_properties
 
 if TYPE_CHECKING:
@@ -119,10 +119,12 @@ def _refuse_unknown_resources(live: cib.Cib, names: tuple[str, ...], agents: Map
             raise UserError(f"no such resource: {name} ({hint})")
         if resource.kind != "primitive":
             members = ", ".join(resource.id for resource in resource.children)
-            raise UserError(f"{name}: cannot adopt a {resource.kind} (name its members: {members})")
+            raise UserError(about(name, f"cannot adopt a {resource.kind} (name its members: {members})"))
         if resource.agent not in (*agents, *agents.values()):
             kinds = ", ".join(sorted(agents))
-            raise UserError(f"{name}: cannot adopt the agent {resource.agent or 'of a template'} (agents: {kinds})")
+            raise UserError(
+                about(name, f"cannot adopt the agent {resource.agent or 'of a template'} (agents: {kinds})")
+            )
 
 
 def _plan_swap(

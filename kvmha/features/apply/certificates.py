@@ -15,6 +15,7 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.host import CommandError
 from kvmha.record import Record
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -78,7 +79,7 @@ def plan_certificates(
         in_use = {survey.authority for survey in equipped.values()}
         if len(in_use) > 1 and not all(authority and authority in each for each in in_use):
             if len(kept) < len(surveys):
-                raise UserError(f"{', '.join(kept)}: have certificates of different authorities ({REPLACE_ALL})")
+                raise UserError(about(", ".join(kept), f"have certificates of different authorities ({REPLACE_ALL})"))
             return CertificatePlan(folder=folder)
         authority = next((each for each in in_use if not authority or authority not in each), authority)
     can_sign = has_key and (not authority or _is_key_of(host, f"{folder}/{KEY}", authority))
@@ -91,7 +92,7 @@ def plan_certificates(
     if stale and authority and not can_sign:
         problem = "belongs to another authority than the certificates in use" if has_key else "is missing"
         remedy = f"put the right key there, or name its folder with --certificates; if it is lost, {REPLACE_ALL}"
-        raise UserError(f"{', '.join(stale)}: no certificate, and {folder}/{KEY} {problem} ({remedy})")
+        raise UserError(about(", ".join(stale), f"no certificate, and {folder}/{KEY} {problem} ({remedy})"))
     return CertificatePlan(folder=folder, receivers=receivers, stale=stale, authority=authority)
 
 

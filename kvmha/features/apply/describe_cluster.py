@@ -24,7 +24,7 @@ from kvmha.features.apply.running_resources import describe_resources, find_obst
 from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
@@ -94,7 +94,7 @@ def describe_cluster(host: Host) -> FirstDescription:
 def write_description(host: Host, path: str, described: FirstDescription, *, is_dry_run: bool) -> None:
     """Write a new file that only its owner can read. Raises UserError."""
     if host.exists(path) or host.link(path):
-        raise UserError(f"{path}: exists already (name a new file)")
+        raise UserError(about(path, "exists already (name a new file)"))
     try:
         if not is_dry_run:
             host.write(path, described.text, 0o600)

@@ -9,7 +9,7 @@ from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.configuration.resources import guests_hold_disks, role_ties
 from kvmha.cluster.description.primary_role import GUEST, RESOURCE
 from kvmha.errors import UserError
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker.cib import applied_digests, editor
 from kvmha.tools.pacemaker.cib.configuration_items import Item
 from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, Difference, FieldChange
@@ -73,7 +73,7 @@ def keep_open_disks(host: Host, described: ClusterDescription, live: Cib) -> tup
             remedy = "keep it under drbd in cluster.yaml until you have run " + advise(
                 f"kvmha guest restart {guest.name}"
             )
-            raise UserError(f"{guest.name}: may still have {disk} open, which is no longer described", remedy)
+            raise UserError(about(guest.name, f"may still have {disk} open, which is no longer described"), remedy)
         guests.append(guest.replace(disks=(*guest.disks, *sorted(still_open))))
         kept |= still_open
     return described.replace(guests=tuple(guests)), kept

@@ -11,7 +11,7 @@ from kvmha.errors import UserError
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.policy.network_links import normalize_address
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
@@ -86,7 +86,7 @@ class HostSurvey(Record):
         try:
             return corosync_conf.parse(self.conf)
         except corosync_conf.CorosyncConfError as error:
-            raise UserError(f"{self.node}: {corosync_conf.PATH}: {error}") from None
+            raise UserError(about(self.node, f"{corosync_conf.PATH}: {error}")) from None
 
     @property
     def cluster(self) -> str:
@@ -123,7 +123,7 @@ def parse_survey(node: str, output: str) -> HostSurvey:
     rows = (line.split(" ") for line in output.splitlines())
     raw = {row[1]: base64.b64decode(row[2]) for row in rows if len(row) == 3 and row[0] == "survey"}
     if "certificate" not in raw or raw["user"].strip() != b"0":
-        raise UserError(f"{node}: commands do not run as root there (run this as root)")
+        raise UserError(about(node, "commands do not run as root there (run this as root)"))
     text = {name: content.decode(errors="replace") for name, content in raw.items()}
     digest = hashlib.md5(raw["conf"], usedforsecurity=False).hexdigest()
     addresses = (line.split() for line in text["addresses"].splitlines())

@@ -14,7 +14,7 @@ from kvmha.errors import UserError
 from kvmha.features.apply import apply_plan, corosync_items, new_cluster_by_ssh
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import own_name
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, first_cib, pcs
 
@@ -73,7 +73,7 @@ def set_up_cluster(host: Host, wanted: WantedCluster, progress: Callable[[str], 
     """Set the cluster up and wait for its nodes. Raises UserError, CommandError."""
     names = tuple(node.name for node in wanted.description.nodes)
     if own_name(host, names) not in names:
-        raise UserError(f"{host.name()}: not a node of the cluster (run this on one of {', '.join(names)})")
+        raise UserError(about(host.name(), f"not a node of the cluster (run this on one of {', '.join(names)})"))
     reason = why_impossible(host)
     if reason:
         raise UserError(reason)
@@ -162,7 +162,7 @@ def _run_pcs(host: Host, argv: tuple[str, ...], given: str = "") -> None:
         except CommandFailed as error:
             message = " ".join((error.done.err or error.done.out).split())
             if not tries_left or TIMEOUT_HINT not in message:
-                raise UserError(f"{' '.join(argv[:3])}: {message[-600:]}") from None
+                raise UserError(about(" ".join(argv[:3]), f"{message[-600:]}")) from None
 
 
 def cluster_setup_argv(wanted: WantedCluster) -> tuple[str, ...]:

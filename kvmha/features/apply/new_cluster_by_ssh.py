@@ -18,6 +18,7 @@ from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf, qdevice_certificates
 from kvmha.tools.pacemaker import first_cib
@@ -153,10 +154,10 @@ def _refuse_foreign(wanted: WantedCluster, existing: Mapping[str, ExistingFiles]
         try:
             cluster = corosync_conf.parse(text).section("totem").value("cluster_name")
         except corosync_conf.CorosyncConfError as error:
-            raise UserError(f"{name}: {corosync_conf.PATH}: {error}") from None
+            raise UserError(about(name, f"{corosync_conf.PATH}: {error}")) from None
         if cluster and cluster != wanted.description.cluster:
             remedy = corosync_conf.foreign_cluster_remedy(text, cluster)
-            raise UserError(f"{name}: in another cluster: {cluster}: {remedy} (no node was changed)")
+            raise UserError(about(name, f"in another cluster: {cluster}: {remedy} (no node was changed)"))
 
 
 def require_certificates(host: Host, wanted: WantedCluster) -> None:
@@ -192,7 +193,7 @@ def _run_on_node(host: Host, name: str, script: str, *, given: str = "", limit: 
         message = " ".join((error.done.err or error.done.out).split())[-400:]
         if error.done.rc == ssh.UNREACHED and name != access.here:
             way = f"let root log in there without a password, such as by ssh-copy-id root@{name}, or install pcs"
-            raise UserError(f"{name}: cannot be reached by ssh as root: {message} ({way})") from None
-        raise UserError(f"{name}: {message}") from None
+            raise UserError(about(name, f"cannot be reached by ssh as root: {message} ({way})")) from None
+        raise UserError(about(name, message)) from None
     except CommandError as error:
-        raise UserError(f"{name}: {error}") from None
+        raise UserError(about(name, error)) from None

@@ -24,7 +24,7 @@ from kvmha.features.apply import new_cluster_by_ssh as by_ssh
 from kvmha.features.apply.host_preparation import HostPreparation, refuse
 from kvmha.features.apply.host_survey import BARE, JOIN_MARK, MEMBER
 from kvmha.nodes import own_name
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import pool_disks
@@ -81,9 +81,9 @@ def join_node(
     wanted = apply_description.read_wanted(host, path)
     names = [each.name for each in wanted.description.nodes]
     if node not in names:
-        raise UserError(f"{path}: {no_such('node', node, names)}")
+        raise UserError(about(path, f"{no_such('node', node, names)}"))
     if node == own_name(host, names):
-        raise UserError(f"{node}: is this host (run this on a member of the cluster)")
+        raise UserError(about(node, "is this host (run this on a member of the cluster)"))
     apply_plan.refuse_foreign(host, wanted)
     apply_description.refuse_check_errors(wanted, options)
     status = crm_mon.require(host, timeout=wanted.query_timeout_s, remedy="run this on a member of the cluster")

@@ -10,6 +10,7 @@ from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.remedy import about
 from kvmha.tools import ssh
 
 if TYPE_CHECKING:
@@ -37,7 +38,9 @@ class RootShell:
         self.names = tuple(node.name for node in description.nodes)
         self.here = own_name(host, self.names)
         if self.here not in self.names:
-            raise UserError(f"{host.name()}: not a node of the cluster (run this on one of {', '.join(self.names)})")
+            raise UserError(
+                about(host.name(), f"not a node of the cluster (run this on one of {', '.join(self.names)})")
+            )
         self.access = NodeAccess(host, self.here)
         self.timeout_s = SCRIPT_TIMEOUT_S * description.timing.patience
 

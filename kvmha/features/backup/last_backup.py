@@ -33,7 +33,7 @@ from kvmha.policy import backup_plan
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import CHANGE, READ
 from kvmha.policy.guest_state import LAST_BACKUP_LOCK
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, node_status
@@ -127,7 +127,7 @@ def check_last(host: Host, guest: str) -> str:
         ),
     }
     for obstacle in filter(obstacles.get, obstacles):
-        raise UserError(f"{guest}: {obstacle})")
+        raise UserError(about(guest, f"{obstacle})"))
     return resource.nodes[0] if is_left and resource.nodes else _choose_node(host, snapshot, guest)
 
 
@@ -173,7 +173,7 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
             nodes = [name for name in (*nodes, own_name(host), *current) if name in current]
         node = next((name for name in nodes if not backup_plan.node_obstacle(snapshot, name)), own_name(host))
     if obstacle:
-        raise UserError(f"{guest}: cannot be backed up now: " + obstacle)
+        raise UserError(about(guest, "cannot be backed up now: " + obstacle))
     return node
 
 
@@ -203,7 +203,7 @@ def back_up_when_idle(host: Host, guest: str, say: Say) -> BackupOutcome:
 def back_up_last_here(host: Host, guest: str, note: str, say: Say, *, sends_changes: bool = False) -> BackupOutcome:
     """Do the work of ``leave`` on this node. Raises UserError, CommandError."""
     if not note.startswith(kept_stopped.SITE):
-        raise UserError(f"{guest}: not a valid site note: {note} (expected {kept_stopped.SITE} at its beginning)")
+        raise UserError(about(guest, f"not a valid site note: {note} (expected {kept_stopped.SITE} at its beginning)"))
     # A command that has lost its caller may still be making it.
     with _hold(host, guest):
         document = cib.query_document(host)
@@ -244,7 +244,9 @@ def _hold(host: Host, guest: str) -> Iterator[None]:
     """Hold the lock by which the guest's monitor knows that its silence and its pause are no failures."""
     with lock.try_to_hold(host, state_file.path(LAST_BACKUP_LOCK, guest), timeout=WAIT_LIMIT_S) as is_free:
         if not is_free:
-            raise UserError(f"{guest}: its final backup for a switch is still being made (run the command again later)")
+            raise UserError(
+                about(guest, "its final backup for a switch is still being made (run the command again later)")
+            )
         yield
 
 
@@ -266,7 +268,7 @@ def _make_last(
         if leaving is not None and not kept_stopped.is_kept_stopped(document.root, guest):
             record = _back_up_paused(host, settings, document, guest, leaving, note, say, sends_changes)
         elif node != own_name(host):
-            raise UserError(f"{guest}: has moved to {node} (run the command again)")
+            raise UserError(about(guest, f"has moved to {node} (run the command again)"))
         else:
             _keep_stopped(host, guest, note)
             _wait_for_stop(host, guest)

@@ -26,7 +26,7 @@ from kvmha.policy import backup_plan
 from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage import layers
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
@@ -162,7 +162,7 @@ class _DomainBackup:
         identity = self._identity
         if self._domain.is_saved:
             remedy = "run " + advise(f"virsh start {identity.name}") + " first"
-            raise UserError(f"{name}: its memory is saved, and backups do not include saved memory", remedy)
+            raise UserError(about(name, "its memory is saved, and backups do not include saved memory"), remedy)
         if not self._is_active():
             backup = self._find_unchanged() or self.make()
             self._definitions.disable_autostart(identity.name)

@@ -11,7 +11,7 @@ from kvmha.errors import UserError
 from kvmha.features.backup import removal
 from kvmha.policy.claims import READ
 from kvmha.policy.renamed_backups import is_same_guest
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -71,14 +71,14 @@ def _choose(catalog: Catalog, guest: str, ids: Sequence[str], needed: Sequence[s
     """Return the backups to remove. Raises UserError if a replica needs one, or none that counts would be left."""
     chosen = [stored_disks.find_by_id(catalog, guest, each) for each in dict.fromkeys(ids)] or _list_all(catalog, guest)
     if not chosen:
-        raise UserError(f"{guest}: no backup in the repository")
+        raise UserError(about(guest, "no backup in the repository"))
     if held := next((backup.id for backup in chosen if backup.id in needed), ""):
         raise UserError(
-            f"{guest}: its site replica needs backup {held}",
+            about(guest, f"its site replica needs backup {held}"),
             advise(f"kvmha site forget {guest}", "deletes the replica"),
         )
     owner = catalog.find_owner(guest)
     left = (each for each in catalog.of_guest(guest) if each not in chosen and is_same_guest(each.uuid, owner))
     if ids and catalog.newest(guest) in chosen and all(catalog.objection(backup) for backup in left):
-        raise UserError(f"{guest}: no usable backup would be left (give --all to remove all backups)")
+        raise UserError(about(guest, "no usable backup would be left (give --all to remove all backups)"))
     return chosen

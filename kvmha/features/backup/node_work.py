@@ -11,7 +11,7 @@ from kvmha.features.backup import backup_job
 from kvmha.host import CommandError
 from kvmha.nodes import lock, own_name
 from kvmha.policy.backup_records import RUNNING
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status
@@ -53,7 +53,7 @@ def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None
     with lock.try_to_hold(host, LOCK, timeout=wait_s) as is_free:
         if not is_free:
             raise UserError(
-                f"{subject}: this node has other backup work",
+                about(subject, "this node has other backup work"),
                 "try again after it",
                 "see " + advise("kvmha backup status"),
             )

@@ -29,7 +29,7 @@ from kvmha.policy import backup_plan
 from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.stored_json import from_plain
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
@@ -283,7 +283,7 @@ class _Watch:
         replicas = drbd.replicas(self._host, timeout=thin_replicas.TIMEOUT_S)
         if not self._resources <= {replica.resource for replica in replicas if not replica.is_promoted}:
             reason = f"the cluster needs {own_name(self._host)}"
-            raise InterruptedBackup(f"{self._guest}: backup interrupted: {reason} (run the backup again)")
+            raise InterruptedBackup(about(self._guest, f"backup interrupted: {reason} (run the backup again)"))
         if now >= self._next_pool_check:
             self._next_pool_check = now + POOL_INTERVAL_S
             for pool in {volume.pool for volume in lvm.query_thin_volumes(self._host)}:

@@ -13,6 +13,7 @@ from kvmha.actions.guest_data.live_cluster import read_definition
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandMissing
+from kvmha.remedy import about
 from kvmha.tools.block import lvm
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.pacemaker import cib
@@ -44,7 +45,7 @@ class StoredCopies:
                         f"{old}"
                     )
         except CommandError as error:
-            raise UserError(f"{old}: cannot rename its backups: {error}") from None
+            raise UserError(about(old, f"cannot rename its backups: {error}")) from None
         by_node, silent = self._find_snapshots()
         guests = {stored.snapshot.guest for _node, snapshots in by_node for stored in snapshots}
         if new in guests:
@@ -82,7 +83,7 @@ class StoredCopies:
         known = cluster_records.read_known(self._host)
         foreign = repository.find_foreign(self._host, stored, known, guest)
         if foreign is not None:
-            raise UserError(f"{guest}: not renamed: " + repository.format_foreign(foreign))
+            raise UserError(about(guest, "not renamed: " + repository.format_foreign(foreign)))
 
     def _open_repository(self) -> Restic | None:
         """Return the repository; None if the cluster has none yet."""

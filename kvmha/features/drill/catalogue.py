@@ -27,7 +27,7 @@ from kvmha.cluster.downtime.drill_records import (
     Drill,
 )
 from kvmha.errors import UserError, no_such
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 POWER_CUT = "power-cut"
 RESET = "reset"
@@ -522,7 +522,7 @@ def find_drill(name: str) -> Drill:
             return drill
     if name == BLACKOUT:
         raise UserError(
-            f"{BLACKOUT}: switches all nodes off, so no node can run it",
+            about(BLACKOUT, "switches all nodes off, so no node can run it"),
             advise("kvmha lab blackout", "runs it on a lab"),
             "on real hosts, run " + advise("kvmha cluster shutdown") + ", and switch one host on",
         )

@@ -33,6 +33,7 @@ from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.policy import timing
 from kvmha.policy.drill_gates import Gate
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -96,26 +97,26 @@ def _choose_target(request: DrillRequest, drill: Drill, snapshot: ClusterSnapsho
         if request.node or request.guest:
             raise UserError(f"--node and --guest: not options of {drill.name}, which is for the whole cluster")
         if drill.leads_to == PARTED and len(snapshot.members) < 3:
-            raise UserError(f"{drill.name}: needs three nodes or more ({catalogue.LINKS_CUT} separates two)")
+            raise UserError(about(drill.name, f"needs three nodes or more ({catalogue.LINKS_CUT} separates two)"))
         if len(snapshot.members) < 2:
-            raise UserError(f"{drill.name}: needs two nodes or more")
+            raise UserError(about(drill.name, "needs two nodes or more"))
         return snapshot.cluster or "cluster", ""
     if drill.aim == GUEST:
         guests = {guest.name: guest for guest in snapshot.guests}
         resource = guests[_require("guest", request.guest, guests, drill)]
         if len(resource.nodes) != 1:
-            raise UserError(f"{request.guest}: runs on {len(resource.nodes)} nodes (expected one)")
+            raise UserError(about(request.guest, f"runs on {len(resource.nodes)} nodes (expected one)"))
         return resource.nodes[0], resource.name
     node = _require("node", request.node, [member.name for member in snapshot.members], drill)
     if len(snapshot.members) < 2:
-        raise UserError(f"{drill.name}: needs two nodes or more")
+        raise UserError(about(drill.name, "needs two nodes or more"))
     return node, ""
 
 
 def _require(kind: str, name: str | None, names: Collection[str], drill: Drill) -> str:
     """Return the target's name. Raises UserError if its option is missing, or names nothing that exists."""
     if not name:
-        raise UserError(f"{drill.name}: needs --{kind} ({kind}s: {', '.join(names) or 'none'})")
+        raise UserError(about(drill.name, f"needs --{kind} ({kind}s: {', '.join(names) or 'none'})"))
     if name not in names:
         raise no_such(kind, name, names)
     return name
@@ -155,8 +156,10 @@ def _choose_link(request: DrillRequest, drill: Drill, host: Host) -> str:
     links = sorted(faults.read_links(host), key=int)
     if len(links) < 2:
         raise UserError(
-            f"{drill.name}: corosync has only one link here, so the node would be lost"
-            " (to test that, run the drill links-cut)"
+            about(
+                drill.name,
+                "corosync has only one link here, so the node would be lost (to test that, run the drill links-cut)",
+            )
         )
     if request.link and request.link not in links:
         raise no_such("link", request.link, links, option="--link")
@@ -169,7 +172,7 @@ def _parse_number(name: str, text: str, least: float, most: float) -> float:
     except ValueError:
         value = float("nan")
     if not least <= value <= most:
-        raise UserError(f"{name}: invalid number: {text} (expected {least:g} to {most:g})")
+        raise UserError(about(name, f"invalid number: {text} (expected {least:g} to {most:g})"))
     return value
 
 

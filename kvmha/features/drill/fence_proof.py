@@ -20,7 +20,7 @@ from kvmha.features.drill.catalogue import POWER_CUT
 from kvmha.features.drill.request import DrillRequest
 from kvmha.host import CommandError
 from kvmha.policy.drill_gates import PLACE
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
@@ -148,7 +148,7 @@ class PowerCycle:
             problem = "cannot switch itself off" if target == access.here else f"is not fenced from {access.here}"
             option = ("--level", str(level)) if level else ()
             remedy = advise(("kvmha", "fence", "prove", "--node", target, "--power-cycle", *option), node=fencers[0])
-            raise UserError(f"{target}: {problem}", remedy)
+            raise UserError(about(target, problem), remedy)
         self.level = fence_trials.select_level(facts, target, access.here, level)
         self.request = DrillRequest(
             drill=POWER_CUT,

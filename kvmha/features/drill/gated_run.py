@@ -14,7 +14,7 @@ from kvmha.features.drill import catalogue, orphaned, preparation, report_page
 from kvmha.features.drill.runner import DrillRunner
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import about, advise, join, with_remedy
 
 if TYPE_CHECKING:
     from typing import Protocol
@@ -89,7 +89,7 @@ def _admit(host: Host, request: DrillRequest, operator: Operator) -> tuple[Prepa
     preconditions.check_gate_names(request.open_gates)
     if drill.is_destructive:
         if not request.destructive:
-            raise UserError(f"{drill.name}: interrupts guests (add --destructive to run it anyway)")
+            raise UserError(about(drill.name, "interrupts guests (add --destructive to run it anyway)"))
         operator.check_confirmation({GUEST: request.guest, NODE: request.node}.get(drill.aim))
     prepared = preparation.prepare_drill(request, host)
     operator.show_plan(prepared)
@@ -102,7 +102,7 @@ def _check_gates(request: DrillRequest, prepared: Prepared) -> None:
     closed = [gate for gate in prepared.gates if not gate.is_open and gate.name not in request.open_gates]
     if closed:
         details = join("\n", (with_remedy(f"  {gate.name}: {gate.said}", gate.remedy) for gate in closed))
-        raise UserError(f"{prepared.order.drill}: not run, since these gates are closed:\n" + details)
+        raise UserError(about(prepared.order.drill, "not run, since these gates are closed:\n" + details))
 
 
 def _invariant_alert(outcome: Outcome) -> Alert:

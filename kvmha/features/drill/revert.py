@@ -22,7 +22,7 @@ from kvmha.features.drill.catalogue import DRAIN, ROLLING_REBOOT
 from kvmha.features.drill.faults.storage import ADJUST
 from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import crm_attribute, crm_mon
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 from kvmha.tools.systemd import systemctl
@@ -158,7 +158,7 @@ def _recover_shutdown(access: NodeAccess, order: DrillOrder, node: str) -> tuple
                 reverted = _request_revert(access, node)
             except CommandError:
                 break
-    raise UserError(f"{node}: powered on, but does not boot: {state or 'no answer'} (check its console)")
+    raise UserError(about(node, f"powered on, but does not boot: {state or 'no answer'} (check its console)"))
 
 
 def _query_system_state(access: NodeAccess, node: str) -> str:
@@ -206,7 +206,7 @@ def _revert_on_node(access: NodeAccess, order: DrillOrder, node: str, *, is_fenc
             reason = str(error)
         if is_fenced and _was_lost(host, node):
             return _switch_on_fenced(access, node)
-    message = f"{node}: cannot request the revert of {order.drill}: {reason}"
+    message = about(node, f"cannot request the revert of {order.drill}: {reason}")
     raise UserError(
         message, f"a timer on {node} reverts the fault", "run " + advise("kvmha drill abort") + " later to check"
     )

@@ -31,6 +31,7 @@ from kvmha.host import SIGTERM, CommandError
 from kvmha.interruption import InterruptHandler
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
+from kvmha.remedy import about
 from kvmha.tools.network.service_clients import Clients
 
 if TYPE_CHECKING:
@@ -165,7 +166,9 @@ class DrillRunner:
         if silent:
             reason = "; ".join(filter(None, (streams.errors.get(node) for node in silent)))
             raise UserError(
-                f"{', '.join(silent)}: cannot be observed, so the drill did not start: {reason or 'no data received'}"
+                about(
+                    ", ".join(silent), f"cannot be observed, so the drill did not start: {reason or 'no data received'}"
+                )
             )
         if watcher.status is None:
             raise UserError("no cluster runs on this host (run this on a cluster node)")

@@ -18,7 +18,7 @@ from kvmha.features.guests import overview, takeover
 from kvmha.nodes import own_name
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
-from kvmha.remedy import advise, join
+from kvmha.remedy import about, advise, join
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.libvirt import libvirt_autostart
 from kvmha.tools.pacemaker.cib import target_role
@@ -97,7 +97,7 @@ def _find_resource(live: Document, name: str) -> Resource | None:
     resource = live.records.resource(name)
     if resource is not None and resource.agent in SHELL_AGENTS:
         raise UserError(
-            f"{resource.id}: still uses the agent {resource.agent}",
+            about(resource.id, f"still uses the agent {resource.agent}"),
             "run " + advise(f"kvmha adopt {resource.id}") + " first",
         )
     return resource
@@ -201,7 +201,7 @@ def _move_definition(store: GuestStore, planned: Takeover) -> Move:
         proof = takeover.run_takeover(store.host, planned, report, predict)
     except AdoptError as error:
         # It says itself what is reverted.
-        raise UnfinishedError(f"{name}: {error}") from None
+        raise UnfinishedError(about(name, error)) from None
     report(f"{name}: its definition is now in {_name_place(planned)}")
     for _before, run in proof.runs:
         report(f"{name}: {run if not run.is_known else f'the same {run}'}")

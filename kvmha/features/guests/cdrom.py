@@ -14,7 +14,7 @@ from kvmha.actions.images import catalog, node_copies
 from kvmha.errors import UserError, no_such
 from kvmha.features.guests.live_guest import claim_devices
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, boot_order, disk_elements, drives, parse_tree
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.next_start import BOOT_ONCE
@@ -61,7 +61,7 @@ def change_medium(
                 f"kvmha guest set {name} boot=ORDER", blanks=["boot=ORDER"]
             )
             raise UserError(
-                f"{name}: --boot-once needs a reset, but its <on_reboot> turns a reset into a power-off", remedy
+                about(name, "--boot-once needs a reset, but its <on_reboot> turns a reset into a power-off"), remedy
             )
         if not target and path:
             xml, target = _add_drive(guest)
@@ -86,11 +86,11 @@ def _find_path(guest: LiveGuest, word: str) -> str:
         return catalog.find(guest.live.records, word, option=guest.name).path
     path = os.path.abspath(word)
     if not path.isprintable():
-        raise UserError(f"{guest.name}: not a path: {word!r} (expected an image of kvmha image list, or a file)")
+        raise UserError(about(guest.name, f"not a path: {word!r} (expected an image of kvmha image list, or a file)"))
     if guest.host.exists(path) and guest.host.kind(path) == "folder":
-        raise UserError(f"{guest.name}: {path} is a folder (expected an ISO image)")
+        raise UserError(about(guest.name, f"{path} is a folder (expected an ISO image)"))
     if any(disk.path == path and not disk.is_drive for disk in parse_disks(guest.xml)):
-        raise UserError(f"{guest.name}: {path} is one of its disks (expected an ISO image)")
+        raise UserError(about(guest.name, f"{path} is one of its disks (expected an ISO image)"))
     return path
 
 
@@ -126,7 +126,7 @@ def _choose_drive(guest: LiveGuest, path: str, wanted: str) -> str:
         choice = [target for target in targets if target in loaded] or targets[:1]
     if len(choice) > 1 and not wanted:
         media = ", ".join(f"{target} has {_name_medium(loaded[target])}" for target in choice)
-        raise UserError(f"{guest.name}: has several drives: {media} (name one: --drive {choice[0]})")
+        raise UserError(about(guest.name, f"has several drives: {media} (name one: --drive {choice[0]})"))
     return wanted or next(iter(choice), "")
 
 
@@ -138,7 +138,7 @@ def _add_drive(guest: LiveGuest) -> tuple[str, str]:
         return drives.add_drive(guest.xml, bus="scsi" if has_scsi else "", taken=taken)
     except drives.BusFullError as error:
         remedy = "add one on another bus with " + advise(f"kvmha guest edit {guest.name}")
-        raise UserError(f"{guest.name}: has no CD drive, and its {error} bus is full", remedy) from None
+        raise UserError(about(guest.name, f"has no CD drive, and its {error} bus is full"), remedy) from None
 
 
 def _change_running(guest: LiveGuest, target: str, path: str, *, is_forced: bool) -> str:
@@ -160,7 +160,7 @@ def _change_running(guest: LiveGuest, target: str, path: str, *, is_forced: bool
                 raise
             state = f"its definition has {_name_medium(path)} already, but the running guest is unchanged"
             remedy = "unmount the medium in the guest and repeat the command, or add --force"
-            raise UnfinishedError(f"{guest.name}: has locked the tray of {target}; {state} ({remedy})") from None
+            raise UnfinishedError(about(guest.name, f"has locked the tray of {target}; {state} ({remedy})")) from None
     return ""
 
 

@@ -18,6 +18,7 @@ from kvmha.firmware import paths
 from kvmha.host import CommandError, CommandMissing
 from kvmha.package_names import advise_install
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -75,7 +76,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
     """Make a clone, or continue with that. Raises UserError, CommandError."""
     values, fields = guest_fields.split_arguments(order.name, order.arguments, machine_fields.OF_CLONE)
     if order.name == order.origin:
-        raise UserError(f"{order.name}: is the name of the original guest (choose a new name)")
+        raise UserError(about(order.name, "is the name of the original guest (choose a new name)"))
     seed = first_boot.read_seed(host, values.get("user-data", ""), values.get("network-config", ""), NEW_MACHINE_ID)
     if seed and order.keeps_identity:
         raise UserError(

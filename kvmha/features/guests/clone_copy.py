@@ -21,7 +21,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage import copier, layers
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.libvirt import safeguards
@@ -47,7 +47,7 @@ def measure_disks(origin: Origin) -> dict[str, tuple[int, int]]:
     """Return the size of each disk and the bytes that its copy takes, by target. Raises UserError."""
     if origin.node not in ("", origin.access.here):
         remedy = advise_again(f"run the command there: ssh {origin.node}", node=origin.node)
-        raise UserError(f"{origin.name}: runs on {origin.node}, where its disks have to be copied", remedy)
+        raise UserError(about(origin.name, f"runs on {origin.node}, where its disks have to be copied"), remedy)
     sizes = {}
     for target, disk in origin.disks.items():
         try:
@@ -55,7 +55,7 @@ def measure_disks(origin: Origin) -> dict[str, tuple[int, int]]:
         except CommandError as error:
             is_drbd = disk.path.startswith("/dev/drbd")
             remedy = "run the command where it is Primary: " + advise("kvmha drbd status") if is_drbd else ""
-            raise UserError(f"{origin.name}: {target}: cannot be read on this node: {error}", remedy) from None
+            raise UserError(about(origin.name, f"{target}: cannot be read on this node: {error}"), remedy) from None
     if origin.node:
         try:
             _BackupJob(origin).check()

@@ -16,7 +16,7 @@ from kvmha.firmware.state import GuestFirmware
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.access import NodeAccess
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage.disks import find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools.domain import parse_identity
@@ -54,7 +54,7 @@ class Origin:
         self.disks = _list_written_disks(self.xml)
         if not self.disks:
             raise UserError(
-                f"{name}: has no disk to copy",
+                about(name, "has no disk to copy"),
                 "to copy its definition, use "
                 + advise(f"kvmha guest show {name} --xml")
                 + " and "
@@ -62,7 +62,7 @@ class Origin:
             )
         for target, disk in self.disks.items():
             if obstacle := limits.find_clone_error(disk):
-                raise UserError(f"{name}: {target}: cannot be cloned: {obstacle}")
+                raise UserError(about(name, f"{target}: cannot be cloned: {obstacle}"))
         try:
             self.node = self._query_node()
             self._check_running()
@@ -110,7 +110,7 @@ class Origin:
                 return firmware.read_current()[0].get(paths.NVRAM, b"")
             return self.host.read_bytes(path, copies.MAX_BYTES) if path and self.host.exists(path) else b""
         except (CommandError, OSError) as error:
-            raise UserError(f"{self.name}: its UEFI variables cannot be read: {error}") from None
+            raise UserError(about(self.name, f"its UEFI variables cannot be read: {error}")) from None
 
     def open_firmware(self, name: str, xml: str) -> GuestFirmware:
         """Return the firmware state of this guest or of its clone, whose nodes are reached in the same way."""

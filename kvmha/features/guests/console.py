@@ -20,7 +20,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.guest import GuestIdentity
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.libvirt.consoles import Screens, console_argv
@@ -51,7 +51,7 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
     """
     access, node = _find_node(host, name)
     if kind == SERIAL and not os.isatty(0):
-        raise UserError(f"{name}: its console needs a terminal (over ssh, use ssh -t)")
+        raise UserError(about(name, "its console needs a terminal (over ssh, use ssh -t)"))
     if kind == SCREEN and stdio is None and os.isatty(1):
         raise UserError(
             "--stdio: only for programs", "to see the screen, run " + advise(f"kvmha guest console {name} --vnc")
@@ -92,7 +92,7 @@ def _find_node(host: Host, name: str) -> tuple[NodeAccess, str]:
     status = safety.query_status(host)
     seen = status.resource(name)
     if seen is None or not seen.nodes:
-        raise UserError(f"{name}: does not run", advise(f"kvmha guest start {name}", "starts it"))
+        raise UserError(about(name, "does not run"), advise(f"kvmha guest start {name}", "starts it"))
     return NodeAccess(host, safety.own_node(host, status)), failures.find_node(live.root, seen)
 
 
@@ -121,7 +121,7 @@ def open_here(host: Host, name: str, kind: str, *, takes_over: bool = False) -> 
     domain = libvirt.domain(guest)
     xml = libvirt.live_definition(guest) if domain is not None and domain.is_active else None
     if domain is None or not xml:
-        raise UserError(f"{name}: does not run on {host.name()} at the moment", "see " + advise("kvmha status"))
+        raise UserError(about(name, f"does not run on {host.name()} at the moment"), "see " + advise("kvmha status"))
     if kind == SERIAL:
         _refuse_no_console(name, xml)
         uuid = domain.identity.uuid
@@ -150,9 +150,9 @@ def _refuse_no_console(name: str, xml: str) -> None:
     console = parse_tree(xml).find("devices/console")
     if console is None:
         remedy = "use --vnc, or add a port with " + advise(f"kvmha guest set {name} -- --add-device --serial pty")
-        raise UserError(f"{name}: has no serial port", remedy)
+        raise UserError(about(name, "has no serial port"), remedy)
     if console.get("type") != "pty":
-        raise UserError(f"{name}: its serial port is of the type {console.get('type')} (expected pty)")
+        raise UserError(about(name, f"its serial port is of the type {console.get('type')} (expected pty)"))
 
 
 def find_screen(name: str, xml: str) -> int:
@@ -161,7 +161,7 @@ def find_screen(name: str, xml: str) -> int:
     if "vnc" not in kinds:
         problem = f"has no screen of the type VNC, only {', '.join(kinds)}" if kinds else "has no screen"
         raise UserError(
-            f"{name}: {problem}",
+            about(name, problem),
             advise(f"kvmha guest set {name} -- --add-device --graphics vnc,listen=none", "adds one"),
         )
     return kinds.index("vnc")
@@ -200,7 +200,7 @@ def serve_screen(host: Host, name: str, announce: Callable[[str], None], warn: C
     lock = host.lock(f"{FOLDER}/.{name}.lock", timeout=0.0)
     if lock is None:
         raise UserError(
-            f"{name}: another command offers its screen on this node (connect to {path}, or end that command)"
+            about(name, f"another command offers its screen on this node (connect to {path}, or end that command)")
         )
     try:
         host.remove(path)

@@ -11,7 +11,7 @@ from kvmha.actions.admission.author import find_author
 from kvmha.errors import UserError
 from kvmha.policy.formats import format_duration
 from kvmha.record import Record, plain
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.stored_json import from_plain
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def holding(host: Host, name: str, uuid: str, *, takes_over: bool) -> Iterator[N
     remedy = advise(f"kvmha guest console {name} --take-over")
     if not takes_over and (other := _read_holder(host, path)) is not None:
         age = format_duration(host.wall_clock() - other.since)
-        raise TakenError(f"{name}: {other.user} has had its serial console for {age}", "take it with " + remedy)
+        raise TakenError(about(name, f"{other.user} has had its serial console for {age}"), "take it with " + remedy)
     own = Holder(user=find_author(host).name, pid=os.getpid(), since=host.wall_clock(), argv=host.cmdline(os.getpid()))
     # Neither a full /run nor a user who is not root loses a console for the sake of a name.
     with contextlib.suppress(OSError):
@@ -68,4 +68,4 @@ def holding(host: Host, name: str, uuid: str, *, takes_over: bool) -> Iterator[N
         if (other := _read_holder(host, path)) == own:
             host.remove(path)
     if other is not None and other.since > own.since:
-        raise TakenError(f"{name}: {other.user} has taken its serial console", "take it back with " + remedy)
+        raise TakenError(about(name, f"{other.user} has taken its serial console"), "take it back with " + remedy)

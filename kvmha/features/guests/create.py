@@ -26,7 +26,7 @@ from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.host import CommandError
 from kvmha.package_names import advise_install
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools import openssl
 from kvmha.tools.domain import boot_order, drives, interfaces, new_machine, parse_identity, sizes
@@ -322,7 +322,7 @@ def _refuse_missing_programs(host: Host, new: NewGuest) -> None:
 
 def _refuse_unusable_node(host: Host, new: NewGuest) -> None:
     if new.network != "none" and not host.exists(f"/sys/class/net/{new.network}"):
-        raise UserError(f"{new.name}: network: no such bridge on {host.name()}: {new.network}")
+        raise UserError(about(new.name, f"network: no such bridge on {host.name()}: {new.network}"))
 
 
 def _make_fitting_machine(store: GuestStore, new: NewGuest, path: str, image_format: str, *, is_file: bool) -> str:
@@ -382,9 +382,9 @@ def _make_machine(
     try:
         xml = virt_install.make_definition(host, argv, path, disk_format=image_format, is_file=is_file)
     except CommandError as error:
-        raise UserError(f"{new.name}: {error}") from None
+        raise UserError(about(new.name, error)) from None
     if new.firmware == "bios" and NVRAM in parse_paths(xml):
-        raise UserError(f"{new.name}: firmware: {new.os} needs UEFI (leave firmware out)")
+        raise UserError(about(new.name, f"firmware: {new.os} needs UEFI (leave firmware out)"))
     xml = drives.add_drive(xml)[0] if new.drivers else xml
     xml = new_machine.with_panic_device(xml)
     return definition.complete(host, sizes.with_room(xml))[0]

@@ -13,7 +13,7 @@ from kvmha.features.guests.overview import IN_CLUSTER, domain_name
 from kvmha.host import CommandError
 from kvmha.ocf.spec import parse_params
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.storage import layers
 from kvmha.tools.domain import graphics_passwords
@@ -71,7 +71,8 @@ def _read_definition(host: Host, root: Element, resource: Resource) -> str:
         stored = read_definitions(root)
         if name not in stored:
             raise UserError(
-                f"{resource.id}: the cluster has no definition of it", advise("kvmha guest undo --all", "restores it")
+                about(resource.id, "the cluster has no definition of it"),
+                advise("kvmha guest undo --all", "restores it"),
             )
         return graphics_passwords.put_back(stored[name].xml, stored[name].passwords)
     if resource.params.get("config"):
@@ -81,7 +82,7 @@ def _read_definition(host: Host, root: Element, resource: Resource) -> str:
     node = seen.nodes[0] if seen is not None and seen.nodes else safety.own_node(host, status)
     domain = libvirt_access.domains_at(host, libvirt_access.node_uri(host, resource.params, node)).kept_domain(name)
     if domain is None:
-        raise UserError(f"{resource.id}: libvirt on {node} has no domain {name}")
+        raise UserError(about(resource.id, f"libvirt on {node} has no domain {name}"))
     return domain.xml
 
 

@@ -20,6 +20,7 @@ from kvmha.cluster.description.yaml_reader import MERGE
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
+from kvmha.remedy import about
 from kvmha.tools.guest_images import xorriso
 from kvmha.tools.libvirt import Libvirt, LibvirtUnreachable, domain_log
 from kvmha.tools.linux import capacity
@@ -80,7 +81,7 @@ def refuse_no_memory(host: Host, name: str, mib: int) -> None:
         free_kib += sum(qemu_memory.resident_kib(host, pid) for pid in qemu_process.find_guests_and_proofs(host)[1])
     if free_kib is not None and free_kib < mib * 1024:
         numbers = f"{free_kib // 1024} MiB of memory free on {host.name()}, and its first boot needs {mib}"
-        raise UserError(f"{name}: {numbers} (run the command on another node)")
+        raise UserError(about(name, f"{numbers} (run the command on another node)"))
 
 
 def read_user_data(host: Host, path: str) -> str:
@@ -91,7 +92,7 @@ def read_user_data(host: Host, path: str) -> str:
         first = text.lstrip().split("\n", 1)[0][:60]
         raise UserError(f'{path}:1: cloud-init ignores a file that begins with "{first}" (expected #cloud-config)')
     if re.match(r"#cloud-config(?!-)", start) and not isinstance(_parse_yaml(path, text), yaml.MappingNode):
-        raise UserError(f"{path}: no settings in it (expected fields of cloud-init, such as ssh_authorized_keys)")
+        raise UserError(about(path, "no settings in it (expected fields of cloud-init, such as ssh_authorized_keys)"))
     return text
 
 
@@ -107,7 +108,9 @@ def read_network_config(host: Host, path: str) -> str:
     config = _find_field(root, "network") or root
     version = _find_field(config, "version")
     if config is None or version is None or version.value not in ("1", "2"):
-        raise UserError(f"{path}: no network configuration (expected version: 2 and ethernets:, as netplan has them)")
+        raise UserError(
+            about(path, "no network configuration (expected version: 2 and ethernets:, as netplan has them)")
+        )
     # YAML would make a number of a MAC address that has only digits, and cloud-init wants a number for the version.
     edits = [(node, f'"{node.value}"') for node in _scalars(config) if not node.style and MAC.fullmatch(node.value)]
     edits = [(node, new) for node, new in edits if node.tag == INTEGER] + (
@@ -170,7 +173,7 @@ def _parse_yaml(path: str, text: str) -> yaml.Node | None:
         line = text.count("\n", 0, error.position) + 1
         raise UserError(f"{path}:{line}: control character (expected YAML)") from None
     except RecursionError:
-        raise UserError(f"{path}: nested too deeply (expected YAML)") from None
+        raise UserError(about(path, "nested too deeply (expected YAML)")) from None
     return root
 
 

@@ -17,6 +17,7 @@ from kvmha.actions.command_frame.secret_input import read_secret
 from kvmha.actions.guest_config.machine_fields import EXPECTED, not_valid
 from kvmha.errors import UserError, cannot_read
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools import openssl
 
 if TYPE_CHECKING:
@@ -56,13 +57,13 @@ def read(host: Host, name: str, values: Mapping[str, str]) -> FirstLogin:
     gateways, servers = (_parse_list(name, field, values, ipaddress.ip_address) for field in ("gateway", "dns"))
     for field in ("gateway", "dns"):
         if field in values and not addresses:
-            raise UserError(f"{name}: {field}: only with a fixed address (add address=, such as 192.0.2.7/24)")
+            raise UserError(about(name, f"{field}: only with a fixed address (add address=, such as 192.0.2.7/24)"))
     for gateway in gateways:
         own = [each for each in addresses if each.version == gateway.version]
         is_near = any(gateway in each.network or gateway.is_link_local for each in own)
         if not is_near or gateway in (each.ip for each in own):
             networks = ", ".join(str(each.network) for each in addresses)
-            raise UserError(f"{name}: gateway: not valid: {gateway} (expected another address in {networks})")
+            raise UserError(about(name, f"gateway: not valid: {gateway} (expected another address in {networks})"))
     if len({gateway.version for gateway in gateways}) < len(gateways):
         raise not_valid(name, "gateway", values["gateway"])
     return FirstLogin(
@@ -79,7 +80,7 @@ def read_password(host: Host, name: str, path: str) -> str:
     """Return the hash of the password in a file, or for - on standard input. Raises UserError, CommandError."""
     password = read_secret(host, path, f"{name}: password-file", "password", asks_twice=True)
     if len(password.encode()) > openssl.PASSWORD_BYTES:
-        raise UserError(f"{name}: password-file: too long (expected at most {openssl.PASSWORD_BYTES} bytes)")
+        raise UserError(about(name, f"password-file: too long (expected at most {openssl.PASSWORD_BYTES} bytes)"))
     return openssl.hash_password(host, password)
 
 
@@ -106,10 +107,10 @@ def _read_keys(host: Host, name: str, value: str) -> tuple[str, ...]:
     except OSError as error:
         raise cannot_read(f"{name}: ssh-key", error, f"expected {EXPECTED['ssh-key']}") from None
     if "PRIVATE KEY" in text:
-        raise UserError(f"{name}: ssh-key: is a private key (expected the public one, whose file ends with .pub)")
+        raise UserError(about(name, "ssh-key: is a private key (expected the public one, whose file ends with .pub)"))
     keys = tuple(line.strip() for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#"))
     if not keys or not all(map(_is_key, keys)):
-        raise UserError(f"{name}: ssh-key: a line is not a complete public key (expected ssh-ed25519 AAAA...)")
+        raise UserError(about(name, "ssh-key: a line is not a complete public key (expected ssh-ed25519 AAAA...)"))
     return keys
 
 
@@ -148,7 +149,7 @@ def refuse_overlap(name: str, own: str, path: str, user_data: str) -> None:
     for setting in yaml.safe_load(own) or ():
         if re.search(rf"^{setting} *:", user_data, re.MULTILINE):
             problem = f"{path} sets {setting}, and so does user=, ssh-key= or password-file="
-            raise UserError(f"{name}: user-data: {problem} (leave one of them out)")
+            raise UserError(about(name, f"user-data: {problem} (leave one of them out)"))
 
 
 def find_name_servers(host: Host) -> tuple[str, ...]:

@@ -22,7 +22,7 @@ from kvmha.features.guests import cdrom, install_media, power
 from kvmha.host import CommandError, ending_with_us
 from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes.access import NodeAccess
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.libvirt import guest_events
 from kvmha.tools.pacemaker import cib
@@ -175,10 +175,13 @@ def _wait_for_end(
                     return EJECTED, ""
                 if target_role.is_stopped(live.records, change.find_guest(live.records, name)):
                     raise UserError(
-                        f"{name}: was stopped during its installation", advise(f"kvmha guest start {name}", "starts it")
+                        about(name, "was stopped during its installation"),
+                        advise(f"kvmha guest start {name}", "starts it"),
                     )
                 listeners.renew(safety.list_online(safety.query_status(host)))
-    raise UserError(f"{name}: its installer has neither restarted nor powered off within {timeout_s / 60:g} minutes")
+    raise UserError(
+        about(name, f"its installer has neither restarted nor powered off within {timeout_s / 60:g} minutes")
+    )
 
 
 def _order_stop(name: str, root: cib.Element) -> None:

@@ -13,7 +13,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.claims import CONTROL
 from kvmha.policy.guest import GuestIdentity
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, disk_elements
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.device_changes import DeviceChanges
@@ -60,7 +60,7 @@ class LiveGuest:
         try:
             self.running_xml = self.libvirt.query_running(self.identity) if self.node else ""
         except CommandError as error:
-            raise UserError(f"{name}: {self.node}: {error}") from None
+            raise UserError(about(name, f"{self.node}: {error}")) from None
 
     def _find_node(self) -> str:
         """Return where the guest runs. Raises UserError unless the cluster knows that, and leaves it so."""
@@ -78,7 +78,7 @@ class LiveGuest:
             problem = "has left for another site, and still runs here (wait for its stop)"
         else:
             return seen.nodes[0] if seen.nodes else ""
-        raise UserError(f"{self.name}: " + problem)
+        raise UserError(about(self.name, problem))
 
     @property
     def allowed_nodes(self) -> tuple[str, ...]:

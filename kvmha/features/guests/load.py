@@ -15,7 +15,7 @@ from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.errors import UserError
 from kvmha.policy.guest_load import GuestCounters, compute_load
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.libvirt.statistics import StatisticsReader
 
@@ -50,7 +50,7 @@ def watch_load(host: Host, name: str) -> Iterator[tuple[str, GuestLoad]]:
             misses = 0
             yield sample
         host.sleep(INTERVAL_S)
-    raise UserError(f"{name}: does not run on the node that the cluster reports", "see " + advise("kvmha status"))
+    raise UserError(about(name, "does not run on the node that the cluster reports"), "see " + advise("kvmha status"))
 
 
 def _watch_on_node(host: Host, name: str) -> Iterator[tuple[str, GuestLoad]]:
@@ -59,7 +59,7 @@ def _watch_on_node(host: Host, name: str) -> Iterator[tuple[str, GuestLoad]]:
     find_guest(live.records, name)
     node = failures.find_node(live.root, safety.query_status(host).resource(name))
     if not node:
-        raise UserError(f"{name}: does not run", advise(f"kvmha guest start {name}", "starts it"))
+        raise UserError(about(name, "does not run"), advise(f"kvmha guest start {name}", "starts it"))
     uri = libvirt_access.node_uri(host, effective_params(live.records, name), node)
     reader = StatisticsReader(host, uri, lambda: libvirt_access.LIBVIRT_TIMEOUT_S)
     guest = find_identity(host, live.records, name)

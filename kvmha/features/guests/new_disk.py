@@ -17,7 +17,7 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.units import GIB
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage import guest_user
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.drbd import commands
@@ -76,7 +76,7 @@ def find_disk(
             raise no_such("DRBD resource", path, minors, option=f"{new.name}: disk")
         path = f"/dev/drbd{minors[path]}"
     if not path.startswith("/"):
-        raise UserError(f"{new.name}: disk: not an absolute path: {path}")
+        raise UserError(about(new.name, f"disk: not an absolute path: {path}"))
     replicated = drbd_resource(path, resources) or ""
     is_held = bool(replicated) and guests_hold_disks(described)
     if replicated:
@@ -85,9 +85,9 @@ def find_disk(
         owners = [guest.name for guest in described.guests if replicated in guest.disks and guest.name != new.name]
         if owners:
             problem = f"DRBD resource {replicated} is a disk of {owners[0]}"
-            raise UserError(f"{new.name}: disk: {problem} (give the guest one of its own)")
+            raise UserError(about(new.name, f"disk: {problem} (give the guest one of its own)"))
     for name in conflicts.find_users(host, cib, path):
-        raise UserError(f"{new.name}: disk: {path} is a disk of {name} (give the guest one of its own)")
+        raise UserError(about(new.name, f"disk: {path} is a disk of {name} (give the guest one of its own)"))
     image_format, needed = read_image(host, new)
     closed_size = 0
     if is_held:
@@ -111,7 +111,7 @@ def _check_closed_device(host: Host, new: NewGuest, path: str, resource: str, is
 
 
 def _not_empty_error(new: NewGuest, path: str) -> UserError:
-    return UserError(f"{new.name}: disk: {path} is not empty (--overwrite deletes what is on it)")
+    return UserError(about(new.name, f"disk: {path} is not empty (--overwrite deletes what is on it)"))
 
 
 def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritten: bool) -> NewDisk:
@@ -119,12 +119,12 @@ def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritte
         return _new_file(host, new, path, needed)
     if new.image and host.is_same_file(path, new.image):
         raise UserError(
-            f"{new.name}: disk: {path} is the image itself",
+            about(new.name, f"disk: {path} is the image itself"),
             "name another file, or use " + advise("kvmha guest add FILE", blanks=["FILE"]),
         )
     kind = host.kind(path)
     if kind not in ("file", "block device"):
-        raise UserError(f"{new.name}: disk: {path} is a {kind} (expected a device or a file)")
+        raise UserError(about(new.name, f"disk: {path} is a {kind} (expected a device or a file)"))
     is_file = kind == "file"
     if not is_file:
         _refuse_used_device(host, new, path)
@@ -156,12 +156,12 @@ def _refuse_other_primary(host: Host, name: str, resource: str, status: ClusterS
             else "see " + advise("kvmha drbd status")
         )
         where = f"on {nodes[0]}, not on {own_name(host)}" if nodes else "on no node"
-        raise UserError(f"{name}: disk: DRBD resource {resource} is Primary {where}", remedy)
+        raise UserError(about(name, f"disk: DRBD resource {resource} is Primary {where}"), remedy)
 
 
 def _refuse_size(new: NewGuest, path: str) -> None:
     if new.size is not None:
-        raise UserError(f"{new.name}: size: {path} is a device, which has a fixed size (leave size out)")
+        raise UserError(about(new.name, f"size: {path} is a device, which has a fixed size (leave size out)"))
 
 
 def _refuse_used_device(host: Host, new: NewGuest, path: str) -> None:
@@ -170,16 +170,16 @@ def _refuse_used_device(host: Host, new: NewGuest, path: str) -> None:
         host.try_open(path, write=True, is_exclusive=True)
     except OSError as error:
         remedy = "expected a device that is not mounted, is not part of another one, and can be written here"
-        raise UserError(f"{new.name}: disk: {path}: {error.strerror} ({remedy})") from None
+        raise UserError(about(new.name, f"disk: {path}: {error.strerror} ({remedy})")) from None
 
 
 def _new_file(host: Host, new: NewGuest, path: str, needed: int) -> NewDisk:
     folder = os.path.dirname(path)
     if path.startswith("/dev/") or not host.exists(folder):
-        raise UserError(f"{new.name}: disk: {path}: no such {'device' if path.startswith('/dev/') else 'folder'}")
+        raise UserError(about(new.name, f"disk: {path}: no such {'device' if path.startswith('/dev/') else 'folder'}"))
     size = new.size or needed
     if not size:
-        raise UserError(f"{new.name}: size: missing, and {path} is a new file (expected size=, such as 80G)")
+        raise UserError(about(new.name, f"size: missing, and {path} is a new file (expected size=, such as 80G)"))
     refuse_larger_image(new, needed, size)
     return NewDisk(
         path=path,
@@ -199,7 +199,9 @@ def refuse_larger_image(new: NewGuest, needed: int, size: int) -> None:
     """Raise UserError if the image does not fit on the disk."""
     if needed > size:
         sizes = f"has {needed / GIB:.1f} GiB, and the disk {size / GIB:.1f}"
-        raise UserError(f"{new.name}: image: {new.image} {sizes} (expected a disk as large as the image, or larger)")
+        raise UserError(
+            about(new.name, f"image: {new.image} {sizes} (expected a disk as large as the image, or larger)")
+        )
 
 
 def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
@@ -213,7 +215,7 @@ def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
     user = guest_user.find_guest_user(host)
     for field, path in (("iso", new.iso), ("drivers", new.drivers)):
         if path and not formats.is_iso(_read_head(host, new, path)):
-            raise UserError(f"{new.name}: {field}: {path} is not an ISO image (expected the ISO of an installer)")
+            raise UserError(about(new.name, f"{field}: {path} is not an ISO image (expected the ISO of an installer)"))
         # libvirt gives QEMU the file, and not the folders above it.
         if path and user.uid and not guest_user.passes_test(host, user, "-e", path):
             problem = f"QEMU runs as {user.name}, who may not enter {os.path.dirname(path)}"
@@ -223,7 +225,7 @@ def read_image(host: Host, new: NewGuest) -> tuple[str, int]:
                 if catalog.name_image(path)
                 else "run " + advise(f"kvmha image add {path}") + ", then give the image's name"
             )
-            raise UserError(f"{new.name}: {field}: {problem}", remedy)
+            raise UserError(about(new.name, f"{field}: {problem}"), remedy)
     return "", 0
 
 
@@ -283,7 +285,7 @@ def measure_data(host: Host, image: str, image_format: str) -> int:
             host.run(*qemu_img.measure_argv(image_format, image), timeout=COPY_TIMEOUT_S).out
         )
     except CommandError as error:
-        raise UserError(f"{image}: {error}") from None
+        raise UserError(about(image, error)) from None
 
 
 def _create(host: Host, disk: NewDisk) -> None:

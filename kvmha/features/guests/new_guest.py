@@ -12,7 +12,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests import first_login
 from kvmha.policy import units
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -72,7 +72,7 @@ def parse(name: str, assignments: Iterable[str]) -> NewGuest:
     if firmware not in ("", "bios", "uefi"):
         raise not_valid(name, "firmware", firmware)
     if firmware == "bios" and has_secure_boot:
-        raise UserError(f"{name}: secure-boot: not with firmware=bios (expected firmware=uefi)")
+        raise UserError(about(name, "secure-boot: not with firmware=bios (expected firmware=uefi)"))
     return NewGuest(
         firmware="uefi" if has_secure_boot else firmware,
         has_secure_boot=has_secure_boot,
@@ -104,7 +104,7 @@ def _split_networks(name: str, assignments: Iterable[str]) -> Iterator[str]:
         if assignment.partition("=")[0] == "password":
             remedy = "give password-file=FILE, or password-file=- to type it"
             raise UserError(
-                f"{name}: password: not accepted, as every user can read the arguments of a command ({remedy})"
+                about(name, f"password: not accepted, as every user can read the arguments of a command ({remedy})")
             )
         yield from re.split(r"[, ]+(?=vlan=)", assignment) if assignment.startswith("network=") else [assignment]
 
@@ -114,10 +114,12 @@ def _parse_pool_size(name: str, values: dict[str, str]) -> int:
     disk = values["disk"]
     if "/" in disk or not disk[0].isdigit():
         if "pool" in values:
-            raise UserError(f"{name}: pool: cannot be used with disk={disk} (expected a size there, such as disk=40G)")
+            raise UserError(
+                about(name, f"pool: cannot be used with disk={disk} (expected a size there, such as disk=40G)")
+            )
         return 0
     if "size" in values:
-        raise UserError(f"{name}: size: cannot be used with disk={disk}, which is a size (leave size out)")
+        raise UserError(about(name, f"size: cannot be used with disk={disk}, which is a size (leave size out)"))
     return _parse_size(name, "disk", disk)
 
 
@@ -134,25 +136,25 @@ def _parse_size(name: str, field: str, text: str) -> int:
 def _refuse_combination(name: str, values: dict[str, str]) -> None:
     for field in REQUIRED:
         if field not in values:
-            raise UserError(f"{name}: {field}: missing (expected {field}=, {EXPECTED[field]})")
+            raise UserError(about(name, f"{field}: missing (expected {field}=, {EXPECTED[field]})"))
     if ("image" in values) == ("iso" in values):
         problem = "image and iso: both given" if "image" in values else "neither image nor iso is given"
-        raise UserError(f"{name}: {problem} (expected image=, {EXPECTED['image']}, or iso=, {EXPECTED['iso']})")
+        raise UserError(about(name, f"{problem} (expected image=, {EXPECTED['image']}, or iso=, {EXPECTED['iso']})"))
     if "drivers" in values and "iso" not in values:
         raise UserError(
-            f"{name}: drivers: only for an installer",
+            about(name, "drivers: only for an installer"),
             "add iso=, or use " + advise(f"kvmha guest cdrom {name}") + " afterwards",
         )
     for field in (field for field in ("vlan", *first_login.NETWORK_FIELDS) if field in values):
         if values["network"] == "none":
-            raise UserError(f"{name}: {field}: cannot be used with network=none (expected a bridge there)")
+            raise UserError(about(name, f"{field}: cannot be used with network=none (expected a bridge there)"))
         if field != "vlan" and "network-config" in values:
             raise UserError(
-                f"{name}: {field}: cannot be used with network-config, which has the addresses (leave one out)"
+                about(name, f"{field}: cannot be used with network-config, which has the addresses (leave one out)")
             )
     for field in ("user-data", "network-config", *first_login.FIELDS):
         if "iso" in values and field in values:
-            raise UserError(f"{name}: {field}: not used by an installer (it only works with image=)")
+            raise UserError(about(name, f"{field}: not used by an installer (it only works with image=)"))
 
 
 def _boolean(name: str, field: str, values: dict[str, str]) -> bool | None:

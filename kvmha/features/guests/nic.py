@@ -17,7 +17,7 @@ from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import vlan_bridges
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, find_attribute, interfaces
 from kvmha.tools.domain.new_machine import MAC_PREFIX
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
@@ -57,7 +57,7 @@ def add_interface(host: Host, name: str, bridge: str, words: Sequence[str], opti
     mac = _parse_mac(name, fields["mac"]) if "mac" in fields else ""
     model = fields.get("model", "")
     if model not in ("", *MODELS):
-        raise UserError(f'{name}: model: not valid: "{model}" (expected {", ".join(MODELS)})')
+        raise UserError(about(name, f'model: not valid: "{model}" (expected {", ".join(MODELS)})'))
     with claim_devices(host, name, options, "add", bridge, *words) as guest:
         port, objections = guest_ports.plan_port(guest.store, name, bridge, vlan, nodes=guest.allowed_nodes)
         known = _find_added(guest, port, mac, model)
@@ -83,13 +83,15 @@ def set_interface(
         own = _require(guest, mac)
         if own.kind in ("hostdev", "vhostuser", "vdpa"):
             raise UserError(
-                f"{name}: {mac} is of the type {own.kind}", "change it with " + advise(f"kvmha guest edit {name}")
+                about(name, f"{mac} is of the type {own.kind}"), "change it with " + advise(f"kvmha guest edit {name}")
             )
         vlan = guest_ports.parse_vlan(name, fields["vlan"]) if fields else own.vlan
         port, objections = guest_ports.plan_port(guest.store, name, bridge, vlan, nodes=guest.allowed_nodes)
         trunk = () if fields else own.trunk
         if trunk and not port.is_open_vswitch:
-            raise UserError(f"{name}: {mac} is a trunk, and {bridge} is not an Open vSwitch (give vlan=, or vlan=none)")
+            raise UserError(
+                about(name, f"{mac} is a trunk, and {bridge} is not an Open vSwitch (give vlan=, or vlan=none)")
+            )
         wanted = own.replace(kind="bridge", bridge=bridge, vlan=vlan, trunk=trunk)
         if wanted != own:
             guest.store_devices(interfaces.connect(guest.xml, mac, port, keeps_trunk=bool(trunk)), objections)
@@ -123,7 +125,9 @@ def _parse_fields(name: str, words: Sequence[str], known: Collection[str]) -> di
     for word in words:
         field, _, value = word.partition("=")
         if field not in known or field in fields or not value:
-            raise UserError(f'{name}: not valid: "{word}" (expected {"=, ".join(known)}=, with a value, once at most)')
+            raise UserError(
+                about(name, f'not valid: "{word}" (expected {"=, ".join(known)}=, with a value, once at most)')
+            )
         fields[field] = value
     return fields
 
@@ -132,7 +136,7 @@ def _parse_mac(name: str, text: str) -> str:
     mac = text.lower().replace("-", ":")
     # An odd first byte is a multicast address.
     if not re.fullmatch(r"[0-9a-f][02468ace](:[0-9a-f]{2}){5}", mac) or not mac.strip("0:"):
-        raise UserError(f'{name}: not a MAC address: "{text}" (expected one such as {MAC_PREFIX}:12:34:56)')
+        raise UserError(about(name, f'not a MAC address: "{text}" (expected one such as {MAC_PREFIX}:12:34:56)'))
     return mac
 
 
@@ -144,7 +148,7 @@ def _require(guest: LiveGuest, mac: str) -> Interface:
     own = _find(guest.xml, mac)
     if own is None and _find(guest.running_xml, mac) is not None:
         remedy = "to store it there, run " + advise(f"kvmha guest take {guest.name}")
-        raise UserError(f"{guest.name}: runs with {mac}, which is not in its definition", remedy)
+        raise UserError(about(guest.name, f"runs with {mac}, which is not in its definition"), remedy)
     if own is None:
         macs = [each.mac for each in interfaces.list_interfaces(guest.xml)]
         raise no_such("interface", mac, macs, option=guest.name)
@@ -157,14 +161,14 @@ def _find_added(guest: LiveGuest, port: Port, mac: str, model: str) -> Interface
         is_alike = (own.bridge, own.vlan) == (port.bridge, port.vlan) and model in ("", own.model)
         if own.mac == mac and not is_alike:
             raise UserError(
-                f"{guest.name}: has {mac} already, on {own.place}",
+                about(guest.name, f"has {mac} already, on {own.place}"),
                 advise(f"kvmha guest nic {guest.name} set {mac} BRIDGE", "moves it", blanks=["BRIDGE"]),
             )
         if own.mac == mac or (is_alike and not mac and guest.node and _find(guest.running_xml, own.mac) is None):
             return own
     if mac and _find(guest.running_xml, mac) is not None:
         remedy = "run " + advise(f"kvmha guest nic {guest.name} remove {mac}") + " first"
-        raise UserError(f"{guest.name}: runs with {mac}, which is not in its definition", remedy)
+        raise UserError(about(guest.name, f"runs with {mac}, which is not in its definition"), remedy)
     return None
 
 
@@ -190,7 +194,7 @@ def _plug(guest: LiveGuest, mac: str, port: Port) -> str:
     element = interfaces.find_element(guest.xml, mac)
     if element is None:
         raise UserError(
-            f"{guest.name}: {mac} was removed in the meantime", "see " + advise(f"kvmha guest log {guest.name}")
+            about(guest.name, f"{mac} was removed in the meantime"), "see " + advise(f"kvmha guest log {guest.name}")
         )
     if addresses.plan_plugging(guest.xml, element, guest.running_xml) is None:
         return NO_FREE_SLOT
@@ -246,7 +250,9 @@ def _unplug(guest: LiveGuest, mac: str, timeout_s: float) -> None:
     if _find(guest.running_xml, mac) is not None:
         remedy = "repeat the command once its system runs, or run " + advise(f"kvmha guest restart {guest.name}")
         raise UnfinishedError(
-            with_remedy(f"{guest.name}: {reason}. The guest will not have the interface after its next start", remedy)
+            with_remedy(
+                about(guest.name, f"{reason}. The guest will not have the interface after its next start"), remedy
+            )
         )
 
 

@@ -18,7 +18,7 @@ from kvmha.host import CommandError
 from kvmha.policy import guest_state, run_state
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
 from kvmha.tools.qemu import qemu_process
 
@@ -45,19 +45,21 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
     with operate(host, "guest pause", name, kind=CONTROL, remedy=remedy, is_dry_run=is_dry_run) as operation:
         guest = _ActiveGuest(host, name, operation)
         if guest.run_state == run_state.WAITING:
-            raise UserError(f"{name}: waits for other guests, and is resumed when they answer (pause it after that)")
+            raise UserError(
+                about(name, "waits for other guests, and is resumed when they answer (pause it after that)")
+            )
         if (guest.seen.state, guest.seen.reason) == ("paused", "user"):
             if guest.waits_for_room() and operation.proceed():
                 guest.libvirt.mark_no_room(guest.identity)
             return PauseChange(guest=name, result="unchanged", node=guest.node)
         if guest.seen.state not in guest_state.AWAKE:
-            raise UserError(f"{name}: is {run_state.describe_state(guest.seen)} (expected a guest that runs)")
+            raise UserError(about(name, f"is {run_state.describe_state(guest.seen)} (expected a guest that runs)"))
         if guest.params.get("on_paused") == guest_state.FAILED:
             remedy = "run " + advise(f"kvmha guest set {name} on_paused=degraded") + " first"
-            raise UserError(f"{name}: not paused: with on_paused=failed the cluster would restart it", remedy)
+            raise UserError(about(name, "not paused: with on_paused=failed the cluster would restart it"), remedy)
         if guest.as_node:
             raise UserError(
-                f"{name}: not paused: it is the guest node {guest.as_node}, so the cluster would restart it"
+                about(name, f"not paused: it is the guest node {guest.as_node}, so the cluster would restart it")
             )
         if operation.proceed():
             if guest.waits_for_room():
@@ -77,11 +79,11 @@ def resume_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         is_asleep = seen.state == "pmsuspended"
         if not is_asleep and (seen.state != "paused" or seen.reason not in RESUMABLE):
             raise UserError(
-                f"{name}: cannot be resumed: it is {run_state.describe_state(seen)}",
+                about(name, f"cannot be resumed: it is {run_state.describe_state(seen)}"),
                 "see " + advise(f"kvmha log --guest {name}"),
             )
         if SWITCH_URI in (libvirt.live_definition(guest.identity) or ""):
-            raise UserError(f"{name}: is paused for the move of a disk (its monitor resumes it within a minute)")
+            raise UserError(about(name, "is paused for the move of a disk (its monitor resumes it within a minute)"))
         if operation.proceed():
             (libvirt.wake if is_asleep else libvirt.resume)(guest.identity)
     return PauseChange(guest=name, result="resumed", node=guest.node)
@@ -99,29 +101,31 @@ class _ActiveGuest:
         self.run_state, remark = gather_run_states(host, live, status).get(name, (run_state.STOPPED, ""))
         start = f"kvmha guest start {name}"
         if self.run_state == run_state.STOPPED:
-            raise UserError(f"{name}: does not run", advise(start, "starts it"))
+            raise UserError(about(name, "does not run"), advise(start, "starts it"))
         if self.run_state == run_state.TWICE:
-            raise UserError(f"{name}: runs on more than one node", advise("kvmha status", "shows which copy to end"))
+            raise UserError(
+                about(name, "runs on more than one node"), advise("kvmha status", "shows which copy to end")
+            )
         if self.run_state == run_state.BLOCKED:
-            raise UserError(f"{name}: a failure has blocked it", advise(start, "clears that"))
+            raise UserError(about(name, "a failure has blocked it"), advise(start, "clears that"))
         if self.run_state == run_state.FROZEN:
             raise UserError(remark)
         resource = status.resource(name)
         # A guest's first monitor is shown as under way.
         if resource is None or self.run_state not in (run_state.RUNNING, "monitoring", *run_state.STANDSTILLS):
             raise UserError(
-                f"{name}: is {self.run_state}", "expected a guest that runs", "see " + advise("kvmha status")
+                about(name, f"is {self.run_state}"), "expected a guest that runs", "see " + advise("kvmha status")
             )
         if len(resource.nodes) != 1:
-            raise UserError(f"{name}: does not run", advise(start, "starts it"))
+            raise UserError(about(name, "does not run"), advise(start, "starts it"))
         self.node = resource.nodes[0]
         self.libvirt = libvirt_access.connect(host, libvirt_access.node_uri(host, self.params, self.node))
         try:
             domain = self.libvirt.domain(find_identity(host, live.records, name))
         except CommandError as error:
-            raise UserError(f"{name}: cannot be reached on {self.node}: {error}") from None
+            raise UserError(about(name, f"cannot be reached on {self.node}: {error}")) from None
         if domain is None or not domain.is_active:
-            raise UserError(f"{name}: libvirt on {self.node} does not run it", "see " + advise("kvmha status"))
+            raise UserError(about(name, f"libvirt on {self.node} does not run it"), "see " + advise("kvmha status"))
         self.identity = domain.identity
         self.seen = domain.seen
 

@@ -24,7 +24,7 @@ from kvmha.interruption import Undisturbed
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import CONTROL, MIGRATE, STOP
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import left_disks
 from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate, rest
 from kvmha.tools.pacemaker.cib import guest_definitions, guest_order, kept_stopped, move_constraint, target_role
@@ -249,7 +249,7 @@ class GuestPower:
         name = self._name
         self._refuse_migration()
         if not self._is_wanted or not (self._nodes or move_constraint.has_restart(self._live.root, name)):
-            raise UserError(f"{name}: does not run", advise(f"kvmha guest start {name}", "starts it"))
+            raise UserError(about(name, "does not run"), advise(f"kvmha guest start {name}", "starts it"))
         if not self._nodes:
             # A restart that was killed has stopped it.
             return self.start().replace(result="restarted")
@@ -257,12 +257,15 @@ class GuestPower:
         if source := move_constraint.held_node(self._live.root, name):
             # A restart's constraints would replace that which keeps it from the half of a copy on another node.
             remedy = advise(f"kvmha migrate {name}", "reverts it", node=source, place=f"on {source}")
-            raise UserError(f"{name}: a migration with its disks was interrupted", remedy)
+            raise UserError(about(name, "a migration with its disks was interrupted"), remedy)
         if self._live.records.effective(self._resource).params.get("snapshot"):
-            raise UserError(f"{name}: its memory is saved at each stop, so it would not boot (reboot it from inside)")
+            raise UserError(
+                about(name, "its memory is saved at each stop, so it would not boot (reboot it from inside)")
+            )
         if self._blocked is not None and self._blocked.predict(stays=True):
             raise UserError(
-                f"{name}: has to leave {self._node}", advise(f"kvmha migrate {name} --cold", "restarts it elsewhere")
+                about(name, f"has to leave {self._node}"),
+                advise(f"kvmha migrate {name} --cold", "restarts it elsewhere"),
             )
         self._store.refuse(failures.find_start_errors(self._live.root, name))
         self._check_others(self._live.edited(self._keep_stopped), "restarts")
@@ -307,14 +310,14 @@ class GuestPower:
     def _refuse_migration(self) -> None:
         self._refuse_move(self._live.root)
         if self._is_migrating():
-            raise UserError(f"{self._name}: is migrating (wait until that has ended)")
+            raise UserError(about(self._name, "is migrating (wait until that has ended)"))
 
     def _refuse_move(self, root: Element) -> None:
         if self._is_being_moved(root):
             until = move_constraint.moving_until(root, self._name)
             minutes = -(-int(until - self._host.wall_clock()) // 60)
             remedy = f"wait for the end of that, {minutes} min at most"
-            raise UserError(f"{self._name}: is being moved by kvmha migrate or drain ({remedy})")
+            raise UserError(about(self._name, f"is being moved by kvmha migrate or drain ({remedy})"))
 
     def _is_move_dead(self, root: Element) -> bool:
         """Tell whether the command that has ordered a move is gone, and the cluster does no more for that."""
@@ -336,7 +339,7 @@ class GuestPower:
         described = self._store.described
         if not kept_stopped.is_at_other_site(self._live.root, name):
             return
-        problem = f"{name}: is kept stopped, as it has left for another site"
+        problem = about(name, "is kept stopped, as it has left for another site")
         way_back = unfinished.format_way_back(self._live, name)
         if described is not None and described.site is not None and described.site.standby:
             # Only that command knows of half written disks, and ends what the nodes have heard from the standby.
@@ -354,7 +357,7 @@ class GuestPower:
                 + ", with --lost if its home site is lost"
             )
             problem = with_remedy(
-                f"{name}: is kept stopped for its return, and may be running at {described.site.of}", ways
+                about(name, f"is kept stopped for its return, and may be running at {described.site.of}"), ways
             )
             self._store.refuse([problem])
             return
@@ -368,7 +371,7 @@ class GuestPower:
         """Raise UserError if the cluster would do nothing now, and all of it whenever the maintenance ends."""
         if cause := consent.find_maintenance(self._live, self._store.status, self._name):
             raise UserError(
-                f"{self._name}: not managed by the cluster: {cause} (have the cluster manage it again first)"
+                about(self._name, f"not managed by the cluster: {cause} (have the cluster manage it again first)")
             )
 
     def _check_others(self, after: Document, verb: str) -> None:
@@ -510,6 +513,7 @@ class GuestPower:
     def _still_running_error(self) -> UnfinishedError:
         return UnfinishedError(
             with_remedy(
-                f"{self._name}: the cluster has not stopped it", advise(f"kvmha log --guest {self._name}", "shows why")
+                about(self._name, "the cluster has not stopped it"),
+                advise(f"kvmha log --guest {self._name}", "shows why"),
             )
         )

@@ -20,7 +20,7 @@ from kvmha.features.guests import FOLDER, overview
 from kvmha.policy import firmware_copies
 from kvmha.policy.pool_users import is_named
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import graphics_passwords, parse_identity
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import disk_records, kept_stopped, own_properties, pool_disks
@@ -154,7 +154,7 @@ def _write_definition(host: Host, root: Element, domain: str) -> None:
 
 def _still_running_error(name: str, nodes: tuple[str, ...], state: str) -> UserError:
     return UserError(
-        f"{name}: not removed: it is on {', '.join(nodes)}, and is {state}", "see " + advise("kvmha status")
+        about(name, f"not removed: it is on {', '.join(nodes)}, and is {state}"), "see " + advise("kvmha status")
     )
 
 
@@ -173,7 +173,9 @@ def _stop_guest(operation: Operation, host: Host, name: str) -> None:
                 remedy = "once quorum is back, repeat the command; to keep the guest, run " + advise(
                     f"kvmha guest start {name}"
                 )
-                raise UnfinishedError(with_remedy(f"{name}: not removed, and may be stopped: quorum is lost", remedy))
+                raise UnfinishedError(
+                    with_remedy(about(name, "not removed, and may be stopped: quorum is lost"), remedy)
+                )
             state = "not managed" if not status.is_managed else "still running after its stop"
             raise _still_running_error(name, status.nodes, state)
     except BaseException as error:

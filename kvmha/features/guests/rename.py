@@ -24,7 +24,7 @@ from kvmha.firmware.state import GuestFirmware
 from kvmha.policy import backup_records, firmware_copies
 from kvmha.policy.unfinished_work import RENAME
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import (
     editor,
@@ -93,8 +93,11 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
         if is_continued and live.records.resource(old) is not None:
             operation.remedy = "choose another name"
             raise UserError(
-                f"{old}: not renamed: the name {new} is taken; this command has only finished the interrupted "
-                f"renaming of an earlier {old} to {new}"
+                about(
+                    old,
+                    f"not renamed: the name {new} is taken; this command has only finished the interrupted "
+                    f"renaming of an earlier {old} to {new}",
+                )
             )
     return renaming
 
@@ -119,13 +122,13 @@ def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None
         raise UserError(f'not a name: "{new}" (expected a letter or _, then letters, digits, dots, _ and -)')
     if seen is not None and (seen.nodes or seen.pending):
         remedy = "run " + advise(f"kvmha guest stop {old}") + " first"
-        raise UserError(f"{old}: runs on {', '.join(seen.nodes)}", remedy)
+        raise UserError(about(old, f"runs on {', '.join(seen.nodes)}"), remedy)
     after = live.edited(edit)
     safety.refuse_too_large(host, live.records, after.text)
     is_domain_renamed = _is_domain_renamed(live, after, old, new)
     if is_domain_renamed and params.get("snapshot") and host.exists(f"{params['snapshot']}/{old}.state"):
         remedy = f"to discard it, remove {params['snapshot']}/{old}.state"
-        raise UserError(f"{old}: has saved memory, which cannot be resumed under another name", remedy)
+        raise UserError(about(old, "has saved memory, which cannot be resumed under another name"), remedy)
     objections = [*copies.find_objections(old, new), *_find_patterns(live, old, new)]
     if is_domain_renamed:
         objections += node_objections.find_objections(
@@ -186,13 +189,13 @@ def _refuse_busy(root: Element, old: str, new: str) -> None:
     unfinished.refuse(cib.load(cib.format_tree(root)), "guest rename", old)
     is_backed_up = any(backup_records.RUNNING + old in own for own in node_status.transient_attributes(root).values())
     if editor.find_element(root, new) is not None:
-        raise UserError(f"{old}: the name {new} is taken in the cluster", "choose another one")
+        raise UserError(about(old, f"the name {new} is taken in the cluster"), "choose another one")
     if not target_role.is_stopped(live, find_guest(live, old)):
-        raise UserError(f"{old}: is not stopped on purpose", "run " + advise(f"kvmha guest stop {old}") + " first")
+        raise UserError(about(old, "is not stopped on purpose"), "run " + advise(f"kvmha guest stop {old}") + " first")
     if is_backed_up:
-        raise UserError(f"{old}: is being backed up", "wait for the end of that")
+        raise UserError(about(old, "is being backed up"), "wait for the end of that")
     if move_constraint.held_node(root, old):
-        raise UserError(f"{old}: has a constraint of kvmha migrate", "start it, and migrate it again")
+        raise UserError(about(old, "has a constraint of kvmha migrate"), "start it, and migrate it again")
 
 
 def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) -> None:
@@ -206,7 +209,7 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
     resource_name.rename(root, old, new)
     if params.get("definition") and params.get("domain") == old and old in stored:
         if new in stored or any(other.params.get("domain") == new for other in live.primitives()):
-            raise UserError(f"{old}: the cluster has a domain {new} already (choose another name)")
+            raise UserError(about(old, f"the cluster has a domain {new} already (choose another name)"))
         kept = stored.pop(old)
         stored[new] = kept.replace(
             xml=renamed_definition.rename(store.host, kept.xml, new),
@@ -228,5 +231,5 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
             pool_disks.write(root, disk.replace(guest=new))
     reason = stored_description.rename_guest(root, old, new)
     if reason:
-        raise UserError(f"{old}: cannot be renamed in {stored_description.SOURCE}: {reason}")
+        raise UserError(about(old, f"cannot be renamed in {stored_description.SOURCE}: {reason}"))
     _note_unfinished(root, new, f"{old} {at:.3f}")

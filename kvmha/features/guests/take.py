@@ -11,7 +11,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests.undo import list_revisions
 from kvmha.features.guests.update_definition import store_definition
 from kvmha.policy.claims import CONTROL
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import differences
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ def _take(operation: Operation, store: GuestStore, name: str) -> Update:
     nodes = dict.fromkeys((*(seen.nodes if seen is not None else ()), safety.own_node(host, status)))
     domains = [(node, domain) for node in nodes if (domain := _find_domain(host, params, node)) is not None]
     if not domains:
-        raise UserError(f"{name}: libvirt has no such domain on {', '.join(nodes)}")
+        raise UserError(about(name, f"libvirt has no such domain on {', '.join(nodes)}"))
     node, domain = next((each for each in domains if each[1].is_persistent), domains[0])
     source = f"libvirt on {node}"
     lines = differences.describe_differences(kept.xml, domain.xml)

@@ -20,7 +20,7 @@ from kvmha.features.adopt import adopt_plan, adopt_steps, adopt_utilization
 from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
 from kvmha.host import CommandError
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
@@ -73,7 +73,8 @@ def plan_takeover(host: Host, root: Element, resource: Resource, status: Cluster
         domain = resource.params["domain"]
         if domain not in known:
             raise UserError(
-                f"{resource.id}: the cluster has no definition of it", advise("kvmha guest undo --all", "restores it")
+                about(resource.id, "the cluster has no definition of it"),
+                advise("kvmha guest undo --all", "restores it"),
             )
         return Takeover(swap=_swap(resource, resource.params), domain=domain, stored=known[domain])
     xml, live_xml, source = _read_definition(host, resource, node)
@@ -134,7 +135,7 @@ def _validated(host: Host, swap: Swap) -> Swap:
     """Return the swap. Raises UserError if the agent refuses the new parameters."""
     refusal = crm_resource.validation_error(host, swap.new_agent, dict(swap.new_params), timeout=VALIDATION_TIMEOUT_S)
     if refusal is not None:
-        raise UserError(f"{swap.resource}: " + refusal)
+        raise UserError(about(swap.resource, refusal))
     return swap
 
 
@@ -155,7 +156,9 @@ def _read_definition(host: Host, resource: Resource, node: str) -> tuple[str, st
     name = resource.params.get("domain", resource.id)
     domain = there.kept_domain(name)
     if domain is None:
-        raise UserError(f"{resource.id}: libvirt on {node} has no domain {name} (set the parameter domain to its name)")
+        raise UserError(
+            about(resource.id, f"libvirt on {node} has no domain {name} (set the parameter domain to its name)")
+        )
     return domain.xml, domain.live_xml, f"libvirt on {node}"
 
 
@@ -191,7 +194,7 @@ def release_domains(host: Host, resource: Resource, name: str, nodes: Iterable[s
 def _read_remote_file(host: Host, uri: str, path: str, node: str) -> str:
     content = libvirt_access.connect(host, uri, timeout=REMOTE_TIMEOUT_S).read_file(path, limit=REMOTE_TIMEOUT_S)
     if content is None:
-        raise UserError(f"{path}: no such file on {node}")
+        raise UserError(about(path, f"no such file on {node}"))
     return definitions.check_encoding(content.decode("utf-8-sig", "replace"), f"{path} on {node}")
 
 

@@ -13,7 +13,7 @@ from kvmha.features.guests import overview
 from kvmha.features.guests.update_definition import store_definition
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage import definition_copies
 from kvmha.tools.domain import boot_order, graphics_passwords
 from kvmha.tools.pacemaker import cib, guest_definitions
@@ -62,10 +62,12 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
             followed = [each.replace(xml=boot_order.with_boot_once(each.xml, "")) for each in followed]
         others = [each for each in followed if each.xml != current.xml and revision in (None, each.revision)]
         if not others and any(each.revision == revision for each in followed):
-            raise UserError(f"{name}: revision {revision} is the same as its current definition")
+            raise UserError(about(name, f"revision {revision} is the same as its current definition"))
         if not others:
             which = "earlier definition" if revision is None else f"revision {revision}"
-            raise UserError(f"{name}: no {which} on any node", advise(f"kvmha guest log {name}", "lists its revisions"))
+            raise UserError(
+                about(name, f"no {which} on any node"), advise(f"kvmha guest log {name}", "lists its revisions")
+            )
         xml = graphics_passwords.put_back(others[0].xml, others[0].passwords)
         return store_definition(operation, store, name, xml, source=f"revision {others[0].revision}")
 

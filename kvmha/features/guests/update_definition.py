@@ -16,7 +16,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests import FOLDER, overview, resize
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, boot_order, differences, sizes
 from kvmha.tools.guest_images import virt_xml
 from kvmha.tools.pacemaker import cib
@@ -104,7 +104,7 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
     assignments = changes[:start]
     virt_options = changes[start:]
     if not changes:
-        raise UserError(f"{name}: nothing to set (expected memory=4G, vcpu=4, or -- and options of virt-xml)")
+        raise UserError(about(name, "nothing to set (expected memory=4G, vcpu=4, or -- and options of virt-xml)"))
     pairs = [(assignment, *assignment.partition("=")[::2]) for assignment in join_units(assignments)]
     values = {field: value for _assignment, field, value in pairs if field in SIZES}
     processor = {field: value for _assignment, field, value in pairs if field in guest_processor.FIELDS}
@@ -112,7 +112,7 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
     foreign = [option for option in virt_options if option.partition("=")[0] in virt_xml.DOMAIN_OPTIONS]
     if foreign or (virt_options and not virt_options[0].startswith("--")):
         raise UserError(
-            f"{(foreign or virt_options)[0]}: cannot be used here (expected options that change the definition)"
+            about((foreign or virt_options)[0], "cannot be used here (expected options that change the definition)")
         )
     # Values may be passwords.
     details = " ".join((*(field for _assignment, field, _value in pairs), *virt_options[:1])).partition("=")[0]
@@ -144,7 +144,7 @@ def set_sizes(name: str, xml: str, values: Mapping[str, str]) -> str:
             xml = write(xml, parse(name, values[field])) if field in values else xml
         except sizes.SizeError as error:
             raise UserError(
-                f"{name}: {field}: {error}", "change it with " + advise(f"kvmha guest edit {name}")
+                about(name, f"{field}: {error}"), "change it with " + advise(f"kvmha guest edit {name}")
             ) from None
     return xml
 
@@ -155,7 +155,7 @@ def _set_boot_order(name: str, xml: str, text: str) -> str:
     known = boot_order.list_bootable(xml)
     if not {*names} <= {*known} or len({*names}) < len(names):
         expected = f"some of {', '.join(known)}, with commas, each once" if known else "a guest with a disk"
-        raise UserError(f'{name}: {BOOT}: not valid: "{text}" (expected {expected})')
+        raise UserError(about(name, f'{BOOT}: not valid: "{text}" (expected {expected})'))
     return boot_order.with_order(xml, names)
 
 
@@ -181,7 +181,7 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     host.write(path, before, mode=0o600)
     code = host.run_interactive(*command, path)
     if code != 0:
-        raise UserError(f"{editor}: exited with {code} (nothing was changed; your text is in {path})")
+        raise UserError(about(editor, f"exited with {code} (nothing was changed; your text is in {path})"))
     text = definition.read_file(host, path)
     if text == before:
         host.remove(path)
@@ -208,4 +208,4 @@ def _split_command(text: str) -> list[str]:
     try:
         return shlex.split(text)
     except ValueError as error:
-        raise UserError(f"{text}: not a command: {error} (set EDITOR to one, such as 'code --wait')") from None
+        raise UserError(about(text, f"not a command: {error} (set EDITOR to one, such as 'code --wait')")) from None

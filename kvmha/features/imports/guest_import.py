@@ -28,7 +28,7 @@ from kvmha.policy.foreign_machine import SourceError, not_valid, printable
 from kvmha.policy.secret_names import hide_logins
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes
@@ -225,7 +225,7 @@ class _Import:
                 )
                 + "; or give --as-is to import without conversion"
             )
-            raise UserError(f"{self._name}: virt-v2v converts no disks on Ceph", remedy)
+            raise UserError(about(self._name, "virt-v2v converts no disks on Ceph"), remedy)
         self._converts = True
         return VIRTIO
 

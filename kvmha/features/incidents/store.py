@@ -12,7 +12,7 @@ from kvmha.cluster.downtime.drill_records import Recovery
 from kvmha.errors import UserError
 from kvmha.policy.protection import ProtectionPoint
 from kvmha.record import MESSAGE_AS_SAID, Record, plain
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.stored_json import WrongJson, from_plain
 
 if TYPE_CHECKING:
@@ -134,4 +134,4 @@ def read_incident(host: Host, name: str) -> Incident:
     try:
         return parse_incident(host.read(path))
     except (OSError, ValueError) as error:
-        raise UserError(f"{path}: cannot read: {error}") from None
+        raise UserError(about(path, f"cannot read: {error}")) from None

@@ -15,6 +15,7 @@ from kvmha.features.metrics.samples import CONTENT_TYPE
 from kvmha.features.metrics.shared_answer import SharedAnswer
 from kvmha.host import CommandError
 from kvmha.nodes import find_own_section
+from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 
 if TYPE_CHECKING:
@@ -51,10 +52,10 @@ def management_address(host: Host) -> str:
     try:
         node = find_own_section(host)
     except (OSError, corosync_conf.CorosyncConfError) as error:
-        raise UserError(f"{corosync_conf.PATH}: cannot read: {error} ({remedy})") from None
+        raise UserError(about(corosync_conf.PATH, f"cannot read: {error} ({remedy})")) from None
     address = node.value("ring0_addr") if node is not None else ""
     if not address:
-        raise UserError(f"{corosync_conf.PATH}: no address of this node, {host.name()} ({remedy})")
+        raise UserError(about(corosync_conf.PATH, f"no address of this node, {host.name()} ({remedy})"))
     return address
 
 
@@ -94,9 +95,9 @@ class Exporter(socketserver.ThreadingTCPServer):
             place = format_address(address, port)
             if error.errno == errno.EADDRINUSE:
                 remedy = f"stop the other exporter, or choose another port: --serve {format_address(address, port + 1)}"
-                raise UserError(f"{place}: port already in use ({remedy})") from None
+                raise UserError(about(place, f"port already in use ({remedy})")) from None
             raise UserError(
-                f"{place}: cannot listen: {error.strerror or error} (give an address of this node)"
+                about(place, f"cannot listen: {error.strerror or error} (give an address of this node)")
             ) from None
 
     def handle_error(self, *_arguments: Any) -> None:

@@ -28,7 +28,7 @@ from kvmha.policy.formats import format_duration
 from kvmha.policy.guest_performance import measure_performance
 from kvmha.policy.migration_preflight import BACKUP
 from kvmha.record import plain
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import about, advise, join, with_remedy
 from kvmha.stored_json import from_plain
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
@@ -219,7 +219,7 @@ def read_situation(context: MigrationContext) -> Situation:
         past = tuple(from_plain(Move, values) for values in json.loads(text))
     except (ValueError, TypeError) as error:
         raise UserError(
-            f"{PROPERTY}: cannot be parsed: {error}",
+            about(PROPERTY, f"cannot be parsed: {error}"),
             "delete this history: " + advise(f"crm_attribute --delete --name {PROPERTY}"),
         ) from None
     results = node_status.operation_results(context.document.root)

@@ -13,7 +13,7 @@ from kvmha.ocf.spec import parse_params
 from kvmha.policy import guest_state
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.guest import GuestIdentity
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import definition, migration_parameters
 from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.tools.domain import DomainXmlError, parse_identity
@@ -49,7 +49,7 @@ class GuestResource:
         resource = context.cib.resource(name)
         if resource is not None and (resource.kind == "bundle" or resource.agent in CONTAINER_AGENTS):
             remedy = advise(f"pcs resource move {name}", "stops it") + ", and starts it on another node"
-            raise UserError(f"{name}: a container cannot migrate while it runs: Pacemaker only restarts it", remedy)
+            raise UserError(about(name, "a container cannot migrate while it runs: Pacemaker only restarts it"), remedy)
         if resource is None or resource.kind != "primitive" or context.cib.effective(resource).agent != GUEST_AGENT:
             raise UserError(f"no such guest: {name or repr(name)} ({context.guest_list()})")
         self.resource = context.cib.effective(resource)
@@ -76,7 +76,7 @@ class GuestResource:
         """The node that runs the guest. Raises UserError if it runs on none or on several."""
         if len(self.nodes) != 1:
             where = f"on {' and '.join(self.nodes)}" if self.nodes else "nowhere"
-            raise UserError(f"{self.name}: runs {where} (only a guest that runs on one node can migrate)")
+            raise UserError(about(self.name, f"runs {where} (only a guest that runs on one node can migrate)"))
         return self.nodes[0]
 
     @property
@@ -200,7 +200,7 @@ class GuestResource:
         try:
             return parse_identity(self.host.read_bytes(path))
         except (OSError, DomainXmlError) as error:
-            raise UserError(f"{self.name}: definition {path} cannot be read on this node: {error}") from None
+            raise UserError(about(self.name, f"definition {path} cannot be read on this node: {error}")) from None
 
 
 class MigrationContext:

@@ -17,7 +17,7 @@ from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
 from kvmha.policy.disk_copy_plan import DiskCopyPlan
 from kvmha.policy.formats import format_bytes
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import disk_copy_state
 from kvmha.tools.libvirt import CopyCancelled, LibvirtError
 from kvmha.tools.linux import stat
@@ -167,7 +167,7 @@ class DiskCopy:
         timeout = self._timeout_s("stop")
         guest_watch.wait_until_stopped(self.host, name, timeout=timeout, on_poll=lambda _seen: self._extend_hold())
         if not self._is_guest_stopped():
-            raise DiskCopyError(f"{name}: the cluster has not stopped it, so its disks are not copied")
+            raise DiskCopyError(about(name, "the cluster has not stopped it, so its disks are not copied"))
 
     def _is_guest_stopped(self) -> bool:
         status = self.context.refresh().resource(self.guest.name)
@@ -178,7 +178,7 @@ class DiskCopy:
 
     def _check_still_stopped(self, watch: guest_watch.RunWatch) -> None:
         if not self._is_guest_stopped() or watch.has_run(cib.query_document(self.host).root):
-            raise DiskCopyError(f"{self.guest.name}: was started while its disks were copied")
+            raise DiskCopyError(about(self.guest.name, "was started while its disks were copied"))
 
     def _copy_file(self, file: DiskFile) -> None:
         # It was looked at while the guest ran, and may have grown since.
@@ -205,8 +205,11 @@ class DiskCopy:
         )
         if (sent.size, sent.digest) != (file.size, digest):
             raise DiskCopyError(
-                f"{file.path}: the copy on {self.target} differs from the original (SHA-256 {digest[:12]}, sent "
-                f"{sent.digest[:12]}, {sent.size} of {file.size} bytes)"
+                about(
+                    file.path,
+                    f"the copy on {self.target} differs from the original (SHA-256 {digest[:12]}, sent "
+                    f"{sent.digest[:12]}, {sent.size} of {file.size} bytes)",
+                )
             )
         self.copied.append(sent)
         self.report(f"{file.path}: the same on both nodes (SHA-256 {digest})")
@@ -222,7 +225,7 @@ class DiskCopy:
         now = self.host.now()
         if now - self._progress_at > STALL_TIMEOUT_S:
             self._is_stopped = True
-            raise DiskCopyError(f"{file.path}: nothing {step} for {STALL_TIMEOUT_S:.0f} s")
+            raise DiskCopyError(about(file.path, f"nothing {step} for {STALL_TIMEOUT_S:.0f} s"))
         self._extend_hold()
         if now - self._reported_at >= 5.0 and self._copied_bytes:
             self._reported_at = now
@@ -236,7 +239,7 @@ class DiskCopy:
         except CommandError as error:
             if self.host.wall_clock() > self._held_until - HOLD_INTERVAL_S:
                 self._is_stopped = True
-                raise DiskCopyError(f"{self.guest.name}: cannot be kept stopped any longer: {error}") from None
+                raise DiskCopyError(about(self.guest.name, f"cannot be kept stopped any longer: {error}")) from None
 
     def _rename_source_disks(self) -> None:
         """Rename the source's disks; read-only ones, which others may use too, keep their names."""
@@ -328,8 +331,11 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
     if holding_node and not nodes and holding_node != context.here:
         # What is written down here is of an earlier move, after which the guest has run elsewhere.
         raise UserError(
-            f"{name}: kept stopped for a migration with its disks from {holding_node}, which is under way or "
-            "was interrupted",
+            about(
+                name,
+                f"kept stopped for a migration with its disks from {holding_node}, which is under way or "
+                "was interrupted",
+            ),
             advise(
                 f"kvmha migrate {name}",
                 "reverts it",
@@ -341,7 +347,7 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
     if state is None:
         return False
     if _is_command_running(context, state):
-        raise UserError(f"{name}: a migration with its disks is under way here (process {state.pid})")
+        raise UserError(about(name, f"a migration with its disks is under way here (process {state.pid})"))
     if nodes and (not holding_node or nodes == (state.target,)):
         # It was cut short after all that matters, or before; what may have run on the target is not removed there.
         if may_change:
@@ -349,7 +355,7 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
         return False
     if not nodes and not holding_node:
         raise UserError(
-            f"{name}: not running, and {state.target} has its disks since a migration that was interrupted",
+            about(name, f"not running, and {state.target} has its disks since a migration that was interrupted"),
             "check on that node why it does not start",
             "see also " + advise(f"kvmha decisions --guest {name}"),
         )

@@ -14,6 +14,7 @@ from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
 from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.migration_preflight import DrbdDisk
+from kvmha.remedy import about
 from kvmha.storage.disks import find_disks
 from kvmha.storage.places import read_places_within
 from kvmha.tools import drbd
@@ -79,7 +80,7 @@ def gather_copy_view(context: MigrationContext, guest: GuestResource, target: st
             free[folder] = room.free_bytes if room is not None else None
         has_definition = _has_definition(guest, target_libvirt.persistent_domain, names_by_folder)
     except LibvirtError as error:
-        raise UserError(f"{guest.name}: disks cannot be copied to {target}: {error}") from None
+        raise UserError(about(guest.name, f"disks cannot be copied to {target}: {error}")) from None
     files_with_target = tuple(file.replace(is_there=_is_on_target(file.path, names_by_folder)) for file in files)
     return DiskCopyContext(
         guest=guest.name,
@@ -110,7 +111,7 @@ def _gather_file(context: MigrationContext, disk: Disk) -> DiskFile:
         facts = stat.query(host, path)
         info = host.run(*qemu_img.info_argv(path, disk.image.image_format or "raw"), timeout=IMAGE_INFO_TIMEOUT_S).out
     except (OSError, CommandError) as error:
-        raise UserError(f"{path}: cannot be read on this node: {error}") from None
+        raise UserError(about(path, f"cannot be read on this node: {error}")) from None
     return DiskFile(
         path=path,
         size=facts.size,

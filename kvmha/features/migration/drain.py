@@ -26,7 +26,7 @@ from kvmha.policy.claims import CONTROL, DRAIN
 from kvmha.policy.drain_plan import DrainGuest, DrainTarget
 from kvmha.policy.migration_preflight import judge_migration
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_resource
 
@@ -132,7 +132,7 @@ def plan_drain(
     """
     status = context.status.node(node)
     if status is None or not status.is_online:
-        raise UserError(f"{node}: offline, nothing to drain")
+        raise UserError(about(node, "offline, nothing to drain"))
     if status.is_standby:
         is_updated = update_record.find_updated_node(context.cib) == node
         remedy = (
@@ -140,7 +140,7 @@ def plan_drain(
             if is_updated
             else advise(f"kvmha undrain {node}", "ends that")
         )
-        raise UserError(f"{node}: already in standby", remedy)
+        raise UserError(about(node, "already in standby"), remedy)
     predictions: dict[tuple[str, str], MigrationPrediction] = {}
     targets = [name for name in context.nodes if name != node]
     free_mib: dict[str, float] = {}
@@ -402,7 +402,9 @@ def _wait_for_leaving_guests(context: MigrationContext, say: Callable[[str], Non
     try:
         crm_resource.wait_idle(context.host, timeout=EMPTY_TIMEOUT_S)
     except CommandError:
-        raise UserError(f"{leaving}: still being moved after {EMPTY_TIMEOUT_S:.0f} s (run this again later)") from None
+        raise UserError(
+            about(leaving, f"still being moved after {EMPTY_TIMEOUT_S:.0f} s (run this again later)")
+        ) from None
 
 
 def undrain(context: MigrationContext, node: str, say: Callable[[str], None] = say_nothing) -> tuple[str, ...]:
@@ -415,7 +417,7 @@ def undrain(context: MigrationContext, node: str, say: Callable[[str], None] = s
     is_configured = any(member.name == node and cib.is_true(member.attributes.get("standby", "")) for member in nodes)
     status = context.status.node(node)
     if status is not None and not status.is_standby and not is_configured:
-        raise UserError(f"{node}: not in standby, nothing to undo")
+        raise UserError(about(node, "not in standby, nothing to undo"))
     with operate(context.host, "undrain", details=node, is_dry_run=context.is_dry_run) as operation:
         if operation.proceed():
             _wait_for_leaving_guests(context, say)

@@ -16,7 +16,7 @@ from kvmha.features.migration.supervision import run_move
 from kvmha.interruption import Undisturbed
 from kvmha.policy import migration_devices, migration_preflight
 from kvmha.record import Record
-from kvmha.remedy import join
+from kvmha.remedy import about, join
 
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
@@ -118,7 +118,9 @@ def refuse_impossible(preflight: Preflight, *, may_be_cold: bool) -> None:
     if preflight.verdict == migration_devices.COLD and not may_be_cold:
         reasons = [reason for reason in preflight.reasons if reason.effect == migration_devices.FORBIDS]
         why = "; ".join(reason.said for reason in reasons)
-        raise UserError(f"{preflight.guest}: cannot migrate live: {why} (--cold shuts it down and starts it there)")
+        raise UserError(
+            about(preflight.guest, f"cannot migrate live: {why} (--cold shuts it down and starts it there)")
+        )
 
 
 def run_migration(

@@ -9,6 +9,7 @@ from kvmha.features.migration.prediction import predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight, record_preflight
 from kvmha.policy import migration_devices
 from kvmha.policy.migration_preflight import judge_migration
+from kvmha.remedy import about
 from kvmha.tools.domain import devices as domain_devices
 from kvmha.tools.domain import parse_identity
 
@@ -46,11 +47,11 @@ def judge_definition(host: Host, path: str) -> tuple[MigrationReason, ...]:
     try:
         text = host.read_user_text(path)
     except OSError as error:
-        raise UserError(f"{path}: {error.strerror}") from None
+        raise UserError(about(path, f"{error.strerror}")) from None
     try:
         reasons = migration_devices.judge_devices(domain_devices.parse(text))
         # libvirt defines nothing without a name, and needs no entities either.
         parse_identity(text.encode())
     except ValueError as error:
-        raise UserError(f"{path}: not a domain definition: {error}") from None
+        raise UserError(about(path, f"not a domain definition: {error}")) from None
     return reasons

@@ -24,6 +24,7 @@ from kvmha.policy.migration_preflight import (
     judge_migration,
 )
 from kvmha.policy.processors import CpuComparison
+from kvmha.remedy import about
 from kvmha.resources.virtual_domain import migration_parameters, target_definition
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain import devices as domain_devices
@@ -67,7 +68,7 @@ def choose_target(
     source = guest.source
     targets = [target] if target else [node for node in context.nodes if node != source]
     if not targets:
-        raise UserError(f"{guest.name}: no other node to migrate to")
+        raise UserError(about(guest.name, "no other node to migrate to"))
     views = [gather_preflight(context, guest, node) for node in targets]
     candidates = [(view, judge_migration(view)) for view in views]
     rank = migration_devices.VERDICTS.index

@@ -24,7 +24,7 @@ from kvmha.policy import cold_start, stopped_resources
 from kvmha.policy.cluster_snapshot import FENCING
 from kvmha.policy.fencing_proof import OFF, ON
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
 from kvmha.tools.linux import run_space
@@ -274,7 +274,7 @@ class ColdStart:
     def _refuse_running(self, node: str) -> None:
         if self._is_answering(node):
             raise UserError(
-                f"{node}: answers ssh, so it is not dead and may run guests",
+                about(node, "answers ssh, so it is not dead and may run guests"),
                 "run " + advise("kvmha cluster start") + " to let it join",
                 "if that fails, repair the network or power it off",
             )
@@ -391,7 +391,7 @@ class ColdStart:
             code = self._access.run(node, *argv, timeout=LOGIN_TIMEOUT_S, ok=None).rc
             status = self._query_status() if code == ssh.UNREACHED else None
             if code == 0 or (status is not None and shutdown.is_under_way(self._host, status)):
-                raise UserError(f"{node}: is shutting down with the cluster (wait until the nodes are off)")
+                raise UserError(about(node, "is shutting down with the cluster (wait until the nodes are off)"))
 
     def _end_hold(self) -> None:
         """Remove the hold of a shutdown; only with quorum, as this node's configuration may be an old one."""

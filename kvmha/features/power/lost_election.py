@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import SIGKILL
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.linux import processes
 from kvmha.tools.pacemaker import crmadmin
 from kvmha.tools.pacemaker.cib import is_true
@@ -50,5 +50,5 @@ def end_wait(host: Host, nodes: ClusterNodes, report: Callable[[str], None], *, 
 def _kill_controller(host: Host, pid: int) -> None:
     """Kill it, and pacemakerd starts another. SIGTERM would ask for the node's shutdown."""
     if is_true(processes.read_environment(pid).get("PCMK_fail_fast", "")):
-        raise UserError(f"{CONTROLLER}: not restarted, as PCMK_fail_fast would reset this host (bring a node back)")
+        raise UserError(about(CONTROLLER, "not restarted, as PCMK_fail_fast would reset this host (bring a node back)"))
     host.kill(pid, SIGKILL, still=lambda: pid in processes.find_by_program(CONTROLLER), wait=POLL_S)

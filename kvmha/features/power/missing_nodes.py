@@ -13,6 +13,7 @@ from kvmha.nodes import own_name
 from kvmha.nodes.members import read_node_names
 from kvmha.policy.fencing_levels import UNKNOWN
 from kvmha.policy.fencing_proof import OFF, ON
+from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.fencing.fence_agent import STATUS
 from kvmha.tools.pacemaker import cib
@@ -38,7 +39,9 @@ class ClusterNodes:
         self.names = read_node_names(host)
         self.here = own_name(host, self.names)
         if self.here not in self.names:
-            raise UserError(f"{self.here}: this host is not a node of the cluster (nodes: {', '.join(self.names)})")
+            raise UserError(
+                about(self.here, f"this host is not a node of the cluster (nodes: {', '.join(self.names)})")
+            )
         try:
             configuration = cib.query(host)
         except CommandError:
@@ -81,7 +84,7 @@ class ClusterNodes:
                 except DEVICE_ERRORS as error:
                     errors.append(f"{devices[0].id}: {error}")
         raise NoDeviceAnswers(
-            f"{node}: no fence device reports its power state ({'; '.join(errors) or 'none switches it'})"
+            about(node, f"no fence device reports its power state ({'; '.join(errors) or 'none switches it'})")
         )
 
     def switch(self, node: str, wanted: str, *, is_dry_run: bool = False) -> bool:
@@ -94,7 +97,7 @@ class ClusterNodes:
             fence_trials.switch_devices(self._host, self.facts, devices, node, wanted)
             power = fence_trials.switch_devices(self._host, self.facts, devices, node, STATUS)
         except DEVICE_ERRORS as error:
-            raise UserError(f"{node}: {devices[0].id} cannot switch it {wanted}: {error}") from None
+            raise UserError(about(node, f"{devices[0].id} cannot switch it {wanted}: {error}")) from None
         if power != wanted:
-            raise UserError(f"{node}: {devices[0].id} has switched it {wanted}, but reports it as {power}")
+            raise UserError(about(node, f"{devices[0].id} has switched it {wanted}, but reports it as {power}"))
         return True

@@ -21,6 +21,7 @@ from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy.shutdown import ATTRIBUTE, Wave, can_drain, predict_seconds, stop_waves
 from kvmha.record import Record, plain
+from kvmha.remedy import about
 from kvmha.stored_json import from_plain
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
@@ -150,7 +151,7 @@ def _refuse_unreachable(access: NodeAccess, nodes: list[str]) -> None:
             access.run(node, "kvmha", "cluster", "shutdown", "--help", timeout=LOGIN_TIMEOUT_S)
         except CommandError as error:
             remedy = "check that root can log in there by ssh, and that kvmha there is up to date; nothing was changed"
-            raise UserError(f"{node}: cannot be shut down from here: {error} ({remedy})") from None
+            raise UserError(about(node, f"cannot be shut down from here: {error} ({remedy})")) from None
 
     run_parallel(*(partial(check, node) for node in nodes))
 

@@ -19,7 +19,7 @@ from kvmha.host import CommandError
 from kvmha.policy import backup_records, site_pull
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker.cib import own_properties
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class ClusterRestore:
         listed = repository.list_guests(tasks.first_at, storage.described)
         if not any(each.backup for each in listed):
             raise UserError(
-                f"{repository.restic.repository}: no backup to restore", "see " + advise("kvmha backup list")
+                about(repository.restic.repository, "no backup to restore"), "see " + advise("kvmha backup list")
             )
         self.stopped = {each.guest for each in listed if each.state == STOPPED}
         self._settled: list[GuestOutcome] = []

@@ -26,6 +26,7 @@ from kvmha.features.restore import single_files
 from kvmha.host import SIGKILL, CommandError
 from kvmha.interruption import InterruptHandler
 from kvmha.record import plain
+from kvmha.remedy import about
 from kvmha.tools.guest_images import guestfs
 from kvmha.tools.linux import processes
 
@@ -79,7 +80,9 @@ def serve(
                 while line := requests.get(timeout=IDLE_S):
                     send(session.answer(line))
         except queue.Empty:
-            raise UserError(f"{backup.guest}: the backup was closed after {IDLE_S / 60:.0f} idle minutes") from None
+            raise UserError(
+                about(backup.guest, f"the backup was closed after {IDLE_S / 60:.0f} idle minutes")
+            ) from None
         except CommandError:
             if not is_left.is_set():
                 raise

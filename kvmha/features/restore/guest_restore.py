@@ -32,7 +32,7 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.disk_pieces import piece_size
 from kvmha.policy.site import REPLICA
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks, read_disk
@@ -164,7 +164,9 @@ class _NewGuest(PoolGuest):
             added = self.find_added()
             own = next((each for each in self.pools.storage().described.guests if each.name == name), None)
             if added is None and own is not None and (own.config or own.definition or own.disks):
-                raise UserError(f"{name}: is still in cluster.yaml, with its old definition or disks", STILL_DESCRIBED)
+                raise UserError(
+                    about(name, "is still in cluster.yaml, with its old definition or disks"), STILL_DESCRIBED
+                )
             domain = parse_identity(self.stored.definition.encode()).name
             if not self.is_copy and domain != name:
                 refuse_known_guest(self.host, live, domain)
@@ -173,7 +175,9 @@ class _NewGuest(PoolGuest):
         uuid = parse_identity(self.stored.definition.encode()).uuid
         if resource.agent not in GUEST_AGENTS or (kept and definition.parse(kept.xml, name).uuid != uuid):
             raise UserError(
-                f"{name}: the cluster has another guest of that name (give --new NAME to restore under another name)"
+                about(
+                    name, "the cluster has another guest of that name (give --new NAME to restore under another name)"
+                )
             )
         records, _proofs = backup_records.parse_records(own_properties.read(live.records, backup_records.BLOCK))
         record = records.get(name, BackupRecord())
@@ -182,13 +186,13 @@ class _NewGuest(PoolGuest):
             remedy = (
                 "to overwrite its disks, leave out --add and --new; for a second guest, give --new with another name"
             )
-            raise UserError(f"{name}: the cluster has it already", remedy)
+            raise UserError(about(name, "the cluster has it already"), remedy)
         if not record.at:
             remedy = (
                 STILL_DESCRIBED + "; or, to overwrite its present disks, run " + advise(f"kvmha backup restore {name}")
             )
             raise UserError(
-                f"{name}: the cluster has this guest already, and it was not restored from this backup", remedy
+                about(name, "the cluster has this guest already, and it was not restored from this backup"), remedy
             )
         if not is_one_of_all:
             self.refuse_other_order(trusts_unknown=True)
@@ -227,14 +231,14 @@ class _Restore:
             remedy = "shut it down; or, to keep it as it is, run " + advise(
                 f"kvmha guest add {planned.definition.name}", node=nodes[0], place="there"
             )
-            raise UserError(f"{planned.name}: runs on {nodes[0]}, but the cluster does not know that", remedy)
+            raise UserError(about(planned.name, f"runs on {nodes[0]}, but the cluster does not know that"), remedy)
 
     def _refuse_replica(self) -> None:
         name = self._guest.name
         try:
             replica = site_records.read(self._guest.store.live.records).replicas.get(name)
         except ValueError as error:
-            raise UserError(f"{name}: cannot tell whether it runs at another site: {error}") from None
+            raise UserError(about(name, f"cannot tell whether it runs at another site: {error}")) from None
         if replica is not None and replica.state == REPLICA:
             remedy = (
                 "to take it over, run "
@@ -242,7 +246,7 @@ class _Restore:
                 + "; for a second guest, give --new with another name"
             )
             raise UserError(
-                f"{name}: this cluster has its site replica, and the guest may run at its home site", remedy
+                about(name, "this cluster has its site replica, and the guest may run at its home site"), remedy
             )
 
     def _refuse_unusable(self) -> None:
@@ -250,12 +254,12 @@ class _Restore:
         backup = self._backup
         encrypted = self._stored.encrypted
         if not backup.disks:
-            raise UserError(f"{name}: backup {backup.id} has no disks (--as FOLDER writes its definition)")
+            raise UserError(about(name, f"backup {backup.id} has no disks (--as FOLDER writes its definition)"))
         if encrypted and not self._stored.is_as_guest_sees:
             restore_checks.refuse_encrypted_bytes(self._restic, backup, encrypted)
         if encrypted and not self._order.allows_plain:
             problem = "libvirt encrypted this disk, and a pool would store it unencrypted"
-            raise UserError(f"{name}: {', '.join(encrypted)}: {problem} (--unencrypted permits that)")
+            raise UserError(about(name, f"{', '.join(encrypted)}: {problem} (--unencrypted permits that)"))
         refuse_unreadable(self._host, self._restic, backup, backup.disks)
         # While old backups are removed, this is refused before a disk is made.
         self._restic.can_lock()

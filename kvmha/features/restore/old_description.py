@@ -12,7 +12,7 @@ from kvmha.cluster.description import yaml_editor
 from kvmha.errors import UserError, no_such
 from kvmha.features.restore.stored_cluster import find_stood_by
 from kvmha.policy.secret_names import HIDDEN
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -39,9 +39,9 @@ def find_descriptions(repository: StoredCluster, guest: str = "") -> dict[str, S
         return by_cluster
     subject = guest or repository.restic.repository
     if not newest:
-        raise UserError(f"{subject}: no backup", "see " + advise("kvmha backup list"))
+        raise UserError(about(subject, "no backup"), "see " + advise("kvmha backup list"))
     raise UserError(
-        f"{subject}: no cluster.yaml in its backups, as an older kvmha has made them (write a new cluster.yaml)"
+        about(subject, "no cluster.yaml in its backups, as an older kvmha has made them (write a new cluster.yaml)")
     )
 
 

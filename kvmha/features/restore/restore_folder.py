@@ -13,6 +13,7 @@ from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -101,7 +102,7 @@ def refuse_unwritable_folder(folder: str, subject: str) -> None:
 
 
 def _exists_error(folder: str) -> UserError:
-    return UserError(f"{folder}: exists already (name a new folder)")
+    return UserError(about(folder, "exists already (name a new folder)"))
 
 
 def _write_sparse(file: BinaryIO, data: bytes, offset: int) -> None:

@@ -11,7 +11,7 @@ from kvmha.actions.guest_data import overwritten_disks
 from kvmha.actions.guest_data.live_cluster import read_definition
 from kvmha.errors import UserError
 from kvmha.record import Record
-from kvmha.remedy import join
+from kvmha.remedy import about, join
 from kvmha.tools.pacemaker import cib
 
 if TYPE_CHECKING:
@@ -81,7 +81,9 @@ def restore_in_place(
                 reader.read(lambda _data, _offset: None, "verifying")
         # The question may have stood there for an hour, and virsh and older nodes know of no claim.
         if _find_disks(host, backup, targets, order) != disks:
-            raise UserError(f"{guest}: not restored: its disks have changed in the meantime (run the command again)")
+            raise UserError(
+                about(guest, "not restored: its disks have changed in the meantime (run the command again)")
+            )
         # While old backups are removed, this is refused before anything is written.
         restic.can_lock()
         if not operation.proceed(by_transaction=True):
@@ -105,7 +107,7 @@ def _find_disks(host: Host, backup: Backup, targets: Sequence[str], order: InPla
     for disk in disks:
         if disk.disk.is_shareable and disk.target not in order.disks:
             remedy = "stop those guests, then give --disk for each disk to restore"
-            raise UserError(f"{backup.guest}: other guests may write to {disk.target} too ({remedy})")
+            raise UserError(about(backup.guest, f"other guests may write to {disk.target} too ({remedy})"))
     return disks
 
 

@@ -20,6 +20,7 @@ from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError, cannot_write, no_such
 from kvmha.features.restore.restore_folder import refuse_unwritable_folder
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.guest_images import guestfs
 
 if TYPE_CHECKING:
@@ -69,7 +70,7 @@ def launched_backup(host: Host, restic: Restic, backup: Backup) -> Iterator[Gues
     guestfs.import_binding()
     stored = restic.list_files(backup.id)
     if not is_whole(backup, stored):
-        raise UserError(f"{backup.guest}: backup {backup.id} {NOT_WHOLE} (choose another one)")
+        raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE} (choose another one)"))
     with tempfile.TemporaryDirectory(prefix="kvmha-files-", dir="/run") as folder:
         sockets = {target: f"{folder}/{target}" for target in sorted(backup.disks)}
         with served_disks(host, restic, backup, stored, sockets), guestfs.opened(list(sockets.values())) as files:
@@ -83,8 +84,11 @@ def _mount_one(files: GuestFiles, guest: str, device: str) -> str:
     if not device and len(kinds) != 1:
         found = ", ".join(f"{name} ({kind})" for name, kind in sorted(kinds.items()))
         raise UserError(
-            f"{guest}: found no operating system in the backup, or several (choose a file system with --from: "
-            f"{found or 'no file system'})"
+            about(
+                guest,
+                f"found no operating system in the backup, or several (choose a file system with --from: "
+                f"{found or 'no file system'})",
+            )
         )
     device = device or next(iter(kinds))
     files.mount(device)
@@ -95,7 +99,7 @@ def choose_destination(folder: str, guest: str, path: str) -> str:
     """Return where in a folder a path of a guest is copied to. Raises UserError if that exists."""
     destination = os.path.join(folder, os.path.basename(path) or guest)
     if os.path.lexists(destination):
-        raise UserError(f"{destination}: exists already (name another folder with --to)")
+        raise UserError(about(destination, "exists already (name another folder with --to)"))
     return destination
 
 
@@ -118,7 +122,7 @@ def describe_file(files: GuestFiles, path: str) -> Entry:
     """Return a regular file. Raises UserError for anything else."""
     entry = files.describe(path)
     if not entry.mode.startswith("-"):
-        raise UserError(f"{path}: neither a file nor a folder")
+        raise UserError(about(path, "neither a file nor a folder"))
     return entry
 
 

@@ -17,7 +17,7 @@ from kvmha.host import CommandError
 from kvmha.policy import sent_changes
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import Reply, Request
-from kvmha.remedy import printed_remedies
+from kvmha.remedy import about, printed_remedies
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -91,7 +91,7 @@ def _refuse_stranger(request: Request, own: str, other: str) -> None:
     if request.receiver != own:
         raise UserError(f"this host belongs to {own} (expected {request.receiver}: check site.hosts)")
     if request.sender != other:
-        raise UserError(f"{own}: its other site is {other} (expected {request.sender})")
+        raise UserError(about(own, f"its other site is {other} (expected {request.sender})"))
 
 
 def _answer(host: Host, request: Request, say: Callable[[str], None]) -> Reply:
@@ -102,12 +102,12 @@ def _answer(host: Host, request: Request, say: Callable[[str], None]) -> Reply:
         standby = find_standby(host, say)
         if standby is None:
             raise UserError(
-                f"{host.name()}: is not the standby site of any cluster (expected site: {{of: {request.sender}}})"
+                about(host.name(), f"is not the standby site of any cluster (expected site: {{of: {request.sender}}})")
             )
         _refuse_stranger(request, standby.name, standby.settings.of or "")
         return answer_watch(standby, request)
     if host.exists(site_yaml.PATH):
-        raise UserError(f"{host.name()}: is a standby site, and only reports which guests it has taken")
+        raise UserError(about(host.name(), "is a standby site, and only reports which guests it has taken"))
     # When a node passes on what it has heard, the cluster may not run yet.
     known = read_watch(host) if request.question == messages.TELL else None
     if known is not None:

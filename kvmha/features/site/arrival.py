@@ -13,6 +13,7 @@ from kvmha.errors import UserError
 from kvmha.features.site.link import SiteError
 from kvmha.host import CommandError
 from kvmha.policy.site_messages import Arrival
+from kvmha.remedy import about
 from kvmha.tools.network import service_probe
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ def wait_in_cluster(host: Host, site: str, guest: str) -> str:
     """Return a guest's node once it runs, without waiting for what else the cluster does. Raises CommandError."""
     start = guest_watch.wait_until_running(host, guest, timeout=START_TIMEOUT_S)
     if start.error:
-        raise SiteError(f"{guest}: does not start at {site}: {start.error}")
+        raise SiteError(about(guest, f"does not start at {site}: {start.error}"))
     return start.node
 
 

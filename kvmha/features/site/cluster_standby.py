@@ -28,7 +28,7 @@ from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
 from kvmha.policy.site import RETURNING, TAKEN, ReplicaDisk, list_disk_names
 from kvmha.policy.site_switch import STARTED
-from kvmha.remedy import advise, join
+from kvmha.remedy import about, advise, join
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks, site_records
@@ -239,7 +239,7 @@ class ClusterStandby(Standby):
         guest = replica.guest
         if store.live.records.resource(guest) is not None:
             raise UserError(
-                f"{guest}: this cluster has another resource of that name",
+                about(guest, "this cluster has another resource of that name"),
                 advise(f"kvmha guest rename {guest} NEW", condition="if that is a guest, run", blanks=["NEW"]),
             )
         others = [each.id for each in store.live.records.primitives() if each.agent in GUEST_AGENTS]
@@ -380,7 +380,7 @@ def _find_disk(pools: ClusterPools, disk: ReplicaDisk) -> PoolDisk:
     own = pools.disks.get(disk.name)
     if own is None or own.state == DELETING:
         raise UserError(
-            f"{disk.name}: this disk of a site replica is no longer in any pool",
+            about(disk.name, "this disk of a site replica is no longer in any pool"),
             "run " + advise("kvmha site forget GUEST", blanks=["GUEST"]) + " to start over",
         )
     return own
@@ -389,7 +389,7 @@ def _find_disk(pools: ClusterPools, disk: ReplicaDisk) -> PoolDisk:
 def _refuse_used(live: Document, disk: PoolDisk) -> None:
     for name, stored in change.read_definitions(live.root).items():
         if is_named(disk, stored.xml):
-            raise UserError(f"{disk.name}: cannot be used for a site replica: it is a disk of the guest {name}")
+            raise UserError(about(disk.name, f"cannot be used for a site replica: it is a disk of the guest {name}"))
 
 
 def _find_definition(live: Document, replica: Replica) -> str:

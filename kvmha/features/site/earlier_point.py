@@ -23,7 +23,7 @@ from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_pull import list_backdated
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, UNDONE
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.disks import parse_hard_disks
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ class EarlierPoints:
             remedy = "choose a later backup; to get the disks of this one, run " + advise(
                 f"kvmha backup restore {guest} --id {backup.id} --as FOLDER", blanks=["FOLDER"]
             )
-            raise UserError(f"{guest}: backup {backup.id} belongs to another guest of that name", remedy)
+            raise UserError(about(guest, f"backup {backup.id} belongs to another guest of that name"), remedy)
         return backup
 
     def _pass_backdated(self, chosen: Backup) -> Backup:
@@ -89,8 +89,11 @@ class EarlierPoints:
             if is_early and each not in backdated and not self._catalog.objection(each):
                 return each
         raise UserError(
-            f"{chosen.guest}: --at cannot trust the date of backup {chosen.id}: an earlier backup has a later date "
-            "(choose a backup with --id)"
+            about(
+                chosen.guest,
+                f"--at cannot trust the date of backup {chosen.id}: an earlier backup has a later date "
+                "(choose a backup with --id)",
+            )
         )
 
     def _translate_id(self, guest: str, wanted: str) -> str:
@@ -157,7 +160,7 @@ class EarlierPoints:
         has_run = replica.stage not in ("", UNDONE) and not standby.is_guest(replica) and not replica.next_backup
         if has_run and replica.stage not in GIVEN_UP and (not replica.point or standby.judge_disks(replica) == WRITTEN):
             remedy = "first run " + advise(f"kvmha site switch {guest}") + ", which adds it again"
-            raise UserError(f"{guest}: is no longer a guest here, so its newest data cannot be backed up", remedy)
+            raise UserError(about(guest, "is no longer a guest here, so its newest data cannot be backed up"), remedy)
         if xml := standby.read_definition(replica):
             self._refuse_left_out(replica, parse_hard_disks(xml).keys() - standby.backup.of_guest(guest).without)
         refuse_unwritable(self.own)
@@ -176,8 +179,10 @@ class EarlierPoints:
             else:
                 remedy = f"give the guest {replica.disks[target].name} as {target} again"
             raise UserError(
-                f"{guest}: {target} would be overwritten, and is not in any backup here ({remedy}, and repeat the "
-                "command)"
+                about(
+                    guest,
+                    f"{target} would be overwritten, and is not in any backup here ({remedy}, and repeat the command)",
+                )
             )
 
     def record(self, replica: Replica) -> Replica:

@@ -14,7 +14,7 @@ from kvmha.host import CommandError
 from kvmha.policy import site_switch
 from kvmha.policy.site import REPLICA, TAKEN, Replica
 from kvmha.policy.site_messages import GUESTS
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 
 if TYPE_CHECKING:
     from kvmha.features.site.standby import Standby
@@ -26,7 +26,7 @@ def check_forget(standby: Standby, guest: str) -> Replica:
     replica = standby.find(guest)
     if replica.state != REPLICA or (replica.disks and standby.is_guest(replica)):
         raise UserError(
-            f"{guest}: is a guest of {standby.name}",
+            about(guest, f"is a guest of {standby.name}"),
             advise(f"kvmha site back {guest}", "makes it a site replica again"),
         )
     return replica
@@ -53,7 +53,7 @@ def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
     link = link_to_home(standby)
     if replica.state != TAKEN or not standby.is_guest(replica) or (replica.point and not replica.is_at_point):
         again = advise(f"kvmha site switch {guest} {'--lost' if is_lost else ''}")
-        raise UserError(f"{guest}: is not a guest of {standby.name} yet", "first run " + again)
+        raise UserError(about(guest, f"is not a guest of {standby.name} yet"), "first run " + again)
     if is_lost:
         refuse_alive(
             link,
@@ -74,7 +74,7 @@ def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
             + "; to keep it here, first run "
             + advise(f"kvmha guest remove {guest}", place="there")
         )
-        raise UserError(f"{guest}: {link.other} still has it", ways)
+        raise UserError(about(guest, f"{link.other} still has it"), ways)
     return replica
 
 

@@ -17,7 +17,7 @@ from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.disk_marks import SAME, judge_marks
 from kvmha.policy.site_switch import TurnError, is_over, is_same_time
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -42,11 +42,11 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
             + f", then repeat this command; if you prefer a full copy, make {home.name} the standby site of "
             f"{home.standby}, and switch to it"
         )
-        raise UserError(f"{taken.guest}: {home.name} has no guest with the UUID {taken.uuid}", ways)
+        raise UserError(about(taken.guest, f"{home.name} has no guest with the UUID {taken.uuid}"), ways)
     if guest.guest != taken.guest:
         rename = f"run kvmha guest rename {guest.guest} {taken.guest}"
         remedy = f"there, {rename if guest.is_held else f'stop it, {rename}, start it'}; then repeat this command"
-        raise UserError(f"{taken.guest}: is called {guest.guest} at {home.name} ({remedy})")
+        raise UserError(about(taken.guest, f"is called {guest.guest} at {home.name} ({remedy})"))
     return guest
 
 
@@ -56,7 +56,7 @@ def _step(home: HomeCluster, verb: str, taken: Taken, kind: str = CHANGE) -> Ite
         try:
             yield
         except TurnError as error:
-            raise UserError(f"{taken.guest}: refused by {home.name}: {error}") from None
+            raise UserError(about(taken.guest, f"refused by {home.name}: {error}")) from None
 
 
 def _update(home: HomeCluster, taken: Taken, **changes: object) -> Absence:
@@ -103,7 +103,7 @@ def keep_aside(home: HomeCluster, taken: Taken) -> Absence:
         absence = _back_up_last(home, taken)
         aside = home.set_aside(taken.guest, absence.at)
     if not aside:
-        raise UserError(f"{taken.guest}: the repository of {home.name} lacks the backup that was just made")
+        raise UserError(about(taken.guest, f"the repository of {home.name} lacks the backup that was just made"))
     home.alert(taken.guest, format_aside(taken.guest, home.name, aside))
     return _update(home, taken, is_kept=True, aside=aside, own_at=absence.at)
 
@@ -121,7 +121,9 @@ def check_return(home: HomeCluster, taken: Taken, sizes: Mapping[str, int]) -> H
     """Return a guest that could come back with disks of these sizes; change nothing. Raises UserError."""
     guest = find_guest(home, taken)
     if taken.turn < guest.absence.turn:
-        raise UserError(f"{taken.guest}: refused by {home.name}: it knows of a later switch than {home.standby} does")
+        raise UserError(
+            about(taken.guest, f"refused by {home.name}: it knows of a later switch than {home.standby} does")
+        )
     if not is_over(guest.absence, taken.turn):
         HomeDisks(home).check_disks(guest, sizes)
     return guest
@@ -153,8 +155,11 @@ def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *
         return
     if plan is None:
         raise UserError(
-            f"{guest}: the backup to be written to its disks at {home.name} is neither in the repository there nor in "
-            f"{home.settings.repository} (check site.repository at {home.name})"
+            about(
+                guest,
+                f"the backup to be written to its disks at {home.name} is neither in the repository there nor in "
+                f"{home.settings.repository} (check site.repository at {home.name})",
+            )
         )
     if not plan.is_done:
         overwritten_disks.refuse_locked(home.host, plan.disks)

@@ -24,7 +24,7 @@ from kvmha.nodes import own_name
 from kvmha.policy.site_messages import HomeGuest
 from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import Absence, Taken, Watch, format_twice, is_meant, is_over
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, target_role
@@ -46,7 +46,7 @@ def open_home(host: Host, say: Callable[[str], None], *, standby: str = "NAME") 
     described = cluster_records.read_description(host)
     if described is None or described.site is None or not described.site.standby:
         remedy = f"at the home site, add site: {{standby: {standby}}} to cluster.yaml"
-        raise UserError(f"{described.cluster if described else host.name()}: has no standby site ({remedy})")
+        raise UserError(about(described.cluster if described else host.name(), f"has no standby site ({remedy})"))
     return HomeCluster(host, described, say)
 
 
@@ -86,7 +86,7 @@ class HomeCluster:
         """Return the guest that the standby means. Refuse one whose record is damaged."""
         guest = self._find(query_cluster(self.host), taken)
         if guest is not None and guest.damage:
-            raise UserError(f"{guest.guest}: {guest.damage}")
+            raise UserError(about(guest.guest, guest.damage))
         return guest
 
     def _find(self, live: Document, taken: Taken) -> HomeGuest | None:

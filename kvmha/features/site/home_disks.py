@@ -24,7 +24,7 @@ from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_switch import is_same_time
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
@@ -80,7 +80,7 @@ class HomeDisks:
         name = guest.guest
         seen = safety.query_status(self.host).resource(guest.guest)
         if seen is None or not seen.is_managed:
-            raise UserError(f"{name}: not managed by the cluster {self.name} (end its maintenance first)")
+            raise UserError(about(name, f"not managed by the cluster {self.name} (end its maintenance first)"))
         if error := arrival.find_hook_error(self.host, self.settings):
             raise UserError(error)
         self._list_others(name)
@@ -91,7 +91,7 @@ class HomeDisks:
 
     def _list_others(self, guest: str) -> tuple[Backup, ...]:
         if not self.settings.repository:
-            raise UserError(f"{self.name}: site.repository is missing (expected the repository of {self.standby})")
+            raise UserError(about(self.name, f"site.repository is missing (expected the repository of {self.standby})"))
         listing = differences.list_foreign(pull.open_other(self.host, self.settings))
         return tuple(backup for backup in listing.backups if backup.guest == guest)
 
@@ -104,14 +104,16 @@ class HomeDisks:
                     + advise(f"kvmha disk add {guest} SIZE", place="there", blanks=["SIZE"])
                     + f", with {format_bytes(size)} at least"
                 )
-                raise UserError(f"{guest}: has no disk {target} at {self.name}", remedy)
+                raise UserError(about(guest, f"has no disk {target} at {self.name}"), remedy)
             if target in self._home.backup.of_guest(guest).without:
                 remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
-                raise UserError(f"{guest}: {target} would overwrite a disk that no backup of {self.name} has", remedy)
+                raise UserError(
+                    about(guest, f"{target} would overwrite a disk that no backup of {self.name} has"), remedy
+                )
             if disks[target].is_shareable:
                 remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
                 raise UserError(
-                    f"{guest}: {target} cannot be overwritten at {self.name}: other guests may write to it there",
+                    about(guest, f"{target} cannot be overwritten at {self.name}: other guests may write to it there"),
                     remedy,
                 )
 
@@ -121,7 +123,7 @@ class HomeDisks:
         for disk in (disk for disk in disks if disk.size < sizes[disk.target]):
             amounts = f"{disk.size} bytes at {self.name}, and {sizes[disk.target]} at {self.standby}"
             raise UserError(
-                f"{guest}: {disk.target} is too small at home: {amounts}",
+                about(guest, f"{disk.target} is too small at home: {amounts}"),
                 "run "
                 + advise(f"kvmha disk grow {guest} {disk.target} SIZE", place=f"at {self.name}", blanks=["SIZE"]),
             )
@@ -252,7 +254,7 @@ class HomeDisks:
         self._forget_last(guest)
         aside = home.set_aside(guest, home.back_up_last(guest))
         if not aside:
-            raise UserError(f"{guest}: the repository of {self.name} lacks the backup that was just made")
+            raise UserError(about(guest, f"the repository of {self.name} lacks the backup that was just made"))
         return aside
 
     def _forget_last(self, guest: str) -> None:

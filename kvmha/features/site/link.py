@@ -13,7 +13,7 @@ from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy import sent_changes
 from kvmha.policy.site_messages import CLOCK, Reply, Request, clean_text, format_message, parse_message
 from kvmha.record import Record
-from kvmha.remedy import Advice, join, with_remedy
+from kvmha.remedy import Advice, about, join, with_remedy
 from kvmha.tools import ssh
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ class Link:
                 self._chosen = contact.host
                 return contact.reply, contact.ahead_s
         if not contacts:
-            raise UserError(f"{self.other}: none of its hosts is known (name them in site.hosts)")
+            raise UserError(about(self.other, "none of its hosts is known (name them in site.hosts)"))
         raise UserError(join("\n", (f"{self.other}: no host answers", *format_contacts(contacts))))
 
     def request(
@@ -123,7 +123,7 @@ class Link:
         )
         if last["reply"] is None:
             reason = last["words"] or ("connection lost" if code == UNREACHED else f"exit code {code}")
-            raise SiteError(f"{self.other}: no answer from {self._chosen}: {reason}")
+            raise SiteError(about(self.other, f"no answer from {self._chosen}: {reason}"))
         return self._accept(last["reply"], self._chosen)
 
     def _format(self, question: str, fields: dict[str, Any]) -> str:

@@ -27,7 +27,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.pools import FULL_PERCENT, PoolUse
 from kvmha.policy.site import TAKEN, ReplicaDisk, list_disk_names
 from kvmha.policy.site_switch import STARTED
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
 from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.linux import capacity
@@ -109,8 +109,11 @@ class MachineStandby(Standby):
         after = PoolUse(size=usage.used + usage.free, used=usage.used + needed).percent
         if after > FULL_PERCENT:
             raise UserError(
-                f"{self._folder}: {after:.0f} % full after writing {format_bytes(needed)} more (expected "
-                f"{FULL_PERCENT:.0f} % at most)"
+                about(
+                    self._folder,
+                    f"{after:.0f} % full after writing {format_bytes(needed)} more (expected "
+                    f"{FULL_PERCENT:.0f} % at most)",
+                )
             )
 
     def make_disk(self, guest: str, target: str, size: int) -> ReplicaDisk:
@@ -118,7 +121,7 @@ class MachineStandby(Standby):
         folder = self._folder
         recorded = list_disk_names(self.read_state())
         if not os.path.isdir(folder) and any(os.path.dirname(path) == folder for path in recorded):
-            raise UserError(f"{folder}: no such folder, although site replicas are stored in it (mount it)")
+            raise UserError(about(folder, "no such folder, although site replicas are stored in it (mount it)"))
         try:
             # QEMU's user has to pass through it.
             os.makedirs(folder, mode=0o711, exist_ok=True)
@@ -148,14 +151,14 @@ class MachineStandby(Standby):
             try:
                 self.host.run(*qemu_io.try_lock_argv(disk.name), timeout=TIMEOUT_S)
             except CommandError as error:
-                raise UserError(f"{disk.name}: may be in use: {error} (it was not deleted)") from None
+                raise UserError(about(disk.name, f"may be in use: {error} (it was not deleted)")) from None
             self.host.remove(disk.name)
 
     def open_disk(self, disk: ReplicaDisk) -> Disk:
         """Return a file."""
         if not os.path.exists(disk.name):
             raise UserError(
-                f"{disk.name}: no such file",
+                about(disk.name, "no such file"),
                 "mount its folder",
                 "or run " + advise("kvmha site forget GUEST", blanks=["GUEST"]) + " to start over",
             )
@@ -197,17 +200,17 @@ class MachineStandby(Standby):
         libvirt = libvirt_access.domains_at(host)
         if libvirt.kept_domain(new.name) is not None:
             raise UserError(
-                f"{guest}: libvirt has another domain {new.name}",
+                about(guest, f"libvirt has another domain {new.name}"),
                 advise(f"virsh domrename {new.name} NEW", "gives it another name", blanks=["NEW"]),
             )
         missing = (*find_missing_files(host, adapted.xml), *find_missing_objects(host, libvirt, adapted.xml, {}))
         if missing:
             remedies = dict.fromkeys(map(_find_remedy, missing))
-            raise UserError(f"{guest}: {self.name} has no {', '.join(missing)} ({'; '.join(remedies)})")
+            raise UserError(about(guest, f"{self.name} has no {', '.join(missing)} ({'; '.join(remedies)})"))
         if error := libvirt.judge_definition(adapted.xml).error:
-            raise UserError(f"{guest}: libvirt would not start it: {error}")
+            raise UserError(about(guest, f"libvirt would not start it: {error}"))
         if new.memory_mib > (have := capacity.total_kib() // 1024):
-            raise UserError(f"{guest}: needs {new.memory_mib} MiB of memory, but {self.name} has only {have} MiB")
+            raise UserError(about(guest, f"needs {new.memory_mib} MiB of memory, but {self.name} has only {have} MiB"))
         return tuple(adapted.notes)
 
     def start(self, replica: Replica, stored: StoredGuest) -> None:
@@ -255,7 +258,7 @@ class MachineStandby(Standby):
             return
         if domain.live_xml:
             raise UserError(
-                f"{replica.guest}: still runs on {self.name}",
+                about(replica.guest, f"still runs on {self.name}"),
                 "stop it with " + advise(f"virsh shutdown {replica.guest}") + ", and repeat the command",
             )
         found = {target: disk.path for target, disk in parse_hard_disks(domain.xml).items()}

@@ -21,7 +21,7 @@ from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.formats import format_duration
 from kvmha.policy.pulled_backups import count_data, format_foreign
 from kvmha.policy.site import REPLICA, TAKING
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.restic import ResticError
 
@@ -59,7 +59,7 @@ def pull_guest(standby: Standby, guest: str, *, at: float | None = None, deadlin
     """
     replica = standby.find(guest)
     if replica.state not in (REPLICA, TAKING):
-        raise UserError(f"{guest}: is a guest of {standby.name}, not a site replica")
+        raise UserError(about(guest, f"is a guest of {standby.name}, not a site replica"))
     puller = Puller(standby)
     puller.other.deadline = deadline
     puller.refresh()
@@ -81,8 +81,11 @@ def finish_update(standby: Standby, replica: Replica) -> Replica:
     if replica.next_backup not in backups:
         pull_disks.give_up(standby, replica)
         raise UserError(
-            f"{replica.guest}: its site replica is half written, and backup {replica.next_backup} that would "
-            "complete it was removed",
+            about(
+                replica.guest,
+                f"its site replica is half written, and backup {replica.next_backup} that would "
+                "complete it was removed",
+            ),
             "run " + advise("kvmha site pull"),
         )
     standby.report(f"{replica.guest}: completing an update of its site replica that was interrupted")
@@ -98,7 +101,9 @@ def finish_update(standby: Standby, replica: Replica) -> Replica:
 def read_stored(standby: Standby, replica: Replica) -> StoredGuest:
     """Return the guest of the backup that a replica's disks have. Raises UserError, CommandError."""
     if not replica.backup:
-        raise UserError(f"{replica.guest}: no site replica yet", "run " + advise(f"kvmha site pull {replica.guest}"))
+        raise UserError(
+            about(replica.guest, "no site replica yet"), "run " + advise(f"kvmha site pull {replica.guest}")
+        )
     last = _last_pulled.get(standby.backup.repository)
     if last is not None and (last.backup.id, last.backup.guest) == (replica.backup, replica.guest):
         return last
@@ -123,7 +128,7 @@ def _read_from_repository(standby: Standby, replica: Replica) -> tuple[Backup, d
 def _refuse_guest(standby: Standby, replica: Replica) -> None:
     if standby.is_guest(replica):
         raise UserError(
-            f"{replica.guest}: not pulled: {standby.name} already has a guest with the same UUID {replica.uuid}"
+            about(replica.guest, f"not pulled: {standby.name} already has a guest with the same UUID {replica.uuid}")
         )
 
 
@@ -186,7 +191,7 @@ class Puller:
         if at is not None:
             named = [backup for backup in backups if abs(backup.at - at) < 0.0015]
             if not named:
-                raise UserError(f"{replica.guest}: site.repository lacks the backup that {home} has just made")
+                raise UserError(about(replica.guest, f"site.repository lacks the backup that {home} has just made"))
             return named[-1]
         for backup in reversed(site_pull.list_counting(backups, self._host.wall_clock())):
             is_known = backup.version > 1 or backup.at == replica.at
@@ -220,12 +225,14 @@ class Puller:
         if stored.encrypted and not standby.settings.unencrypted:
             problem = "libvirt encrypts it, and its site replica would be unencrypted"
             raise UserError(
-                f"{replica.guest}: {', '.join(stored.encrypted)}: {problem} (site.unencrypted permits that)"
+                about(replica.guest, f"{', '.join(stored.encrypted)}: {problem} (site.unencrypted permits that)")
             )
         if not stored.is_as_guest_sees:
             restore_checks.refuse_encrypted_bytes(self.other, backup, stored.encrypted)
         if replica.state != REPLICA and uuid not in ("", replica.uuid):
-            raise UserError(f"{replica.guest}: backup {backup.id} belongs to another guest of that name, UUID {uuid}")
+            raise UserError(
+                about(replica.guest, f"backup {backup.id} belongs to another guest of that name, UUID {uuid}")
+            )
         for each in standby.read_state().replicas.values():
             if each.uuid == uuid and each.guest != replica.guest and each.backup:
                 raise UserError(site_pull.format_same_uuid(each.guest, replica.guest))

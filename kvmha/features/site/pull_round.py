@@ -19,7 +19,7 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.pulled_backups import NAME
 from kvmha.policy.site import REPLICA, TAKING, Replica
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.restic import RepositoryMissingError
 
 if TYPE_CHECKING:
@@ -133,7 +133,7 @@ class PullRound:
             if guest not in known:
                 raise _UnknownGuestError(str(no_such("guest", guest, known[: site_pull.MOST_REPLICAS])))
             if wanted and guest not in wanted:
-                raise _UnknownGuestError(f"{guest}: site.guests does not name it (guests: {', '.join(wanted)})")
+                raise _UnknownGuestError(about(guest, f"site.guests does not name it (guests: {', '.join(wanted)})"))
 
     def _has_own(self) -> bool:
         """Tell whether this site has its repository. One that is missing after the first pull is not mounted."""

@@ -27,7 +27,7 @@ from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
 from kvmha.policy.site_pull import format_pull_condition
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
@@ -109,7 +109,7 @@ def _choose(standby: Standby, names: Sequence[str], points: EarlierPoints) -> li
             raise no_such("replica", guest, sorted(replicas))
         obstacle = _find_lack(replicas[guest], points) if points.is_given else _find_obstacle(replicas[guest])
         if obstacle and names:
-            raise UserError(f"{guest}: cannot be rehearsed: " + obstacle)
+            raise UserError(about(guest, "cannot be rehearsed: " + obstacle))
         is_removed = replicas[guest].removed_at and not names and not points.is_given
         obstacle = obstacle or ("the home site has removed it" if is_removed else "")
         if obstacle:
@@ -117,7 +117,7 @@ def _choose(standby: Standby, names: Sequence[str], points: EarlierPoints) -> li
         else:
             chosen.append(guest)
     if not chosen:
-        raise UserError(f"{standby.name}: no site replica to rehearse", "see " + advise("kvmha site status"))
+        raise UserError(about(standby.name, "no site replica to rehearse"), "see " + advise("kvmha site status"))
     return chosen
 
 

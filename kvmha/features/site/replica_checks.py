@@ -17,7 +17,7 @@ from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
 from kvmha.policy import disk_marks
 from kvmha.policy.disk_marks import SAME, UNSEEN, WRITTEN
 from kvmha.policy.site_switch import UNDONE
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.restic import RepositoryLockedError
 
 if TYPE_CHECKING:
@@ -62,8 +62,11 @@ def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
             reason = str(error).removeprefix(f"{replica.guest}: ")
         if verdict == WRITTEN or standby.find(replica.guest).damage:
             raise UserError(
-                f"{replica.guest}: its site replica has been written to, and cannot be repaired: {reason} (make "
-                f"{standby.backup.repository} readable, and repeat the command)"
+                about(
+                    replica.guest,
+                    f"its site replica has been written to, and cannot be repaired: {reason} (make "
+                    f"{standby.backup.repository} readable, and repeat the command)",
+                )
             )
     standby.report(f"{replica.guest}: its site replica may have changed since the last pull: {reason}")
     return replica
@@ -109,7 +112,9 @@ def find_backup(own: Restic, replica: Replica) -> Backup:
         if backup.id == replica.backup:
             made_as = backup.made_as if backup.guest == replica.guest else backup.made_as or backup.guest
             return backup.replace(guest=replica.guest, made_as=made_as)
-    raise UserError(f"{replica.guest}: its backup {replica.backup} was removed", "run " + advise("kvmha site pull"))
+    raise UserError(
+        about(replica.guest, f"its backup {replica.backup} was removed"), "run " + advise("kvmha site pull")
+    )
 
 
 def _compare_all(standby: Standby, own: Restic, replica: Replica, backup: Backup) -> Replica:

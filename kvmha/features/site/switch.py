@@ -22,7 +22,7 @@ from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE, clean_text
 from kvmha.policy.site_pull import format_pull_condition
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_done, is_same_time, name_taken
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import about, advise, join, with_remedy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -52,8 +52,10 @@ def open_home(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
     if least > CLOCK_AHEAD_S or most < -CLOCK_AHEAD_S:
         how = f"{least:.0f} s ahead" if least > 0 else f"{-most:.0f} s behind"
         raise UserError(
-            f"{link.other}: its clock is {how} (set the clocks of both sites by NTP: backups are ordered by their "
-            "times)"
+            about(
+                link.other,
+                f"its clock is {how} (set the clocks of both sites by NTP: backups are ordered by their times)",
+            )
         )
     return reply.guests
 
@@ -65,7 +67,7 @@ def read_complete_backup(standby: Standby, replica: Replica) -> StoredGuest:
         replica = replica.replace(backup=pull.find_last_id(standby, replica))
     if not replica.backup:
         raise UserError(
-            f"{replica.guest}: has no complete site replica yet",
+            about(replica.guest, "has no complete site replica yet"),
             advise(f"kvmha site pull {replica.guest}", "makes one", condition=format_pull_condition(replica)),
         )
     return pull.read_stored(standby, replica)
@@ -83,7 +85,7 @@ def _refuse_given_up(replica: Replica) -> None:
             + advise(f"kvmha site back {replica.guest}")
             + " to complete that; if its home site is lost, add --lost to this command"
         )
-        raise UserError(f"{replica.guest}: has been given back to its home site", remedy)
+        raise UserError(about(replica.guest, "has been given back to its home site"), remedy)
 
 
 def _describe_new_name(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> str:
@@ -97,16 +99,16 @@ def _describe_new_name(link: Link, guests: Sequence[HomeGuest], replica: Replica
 
 def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> None:
     if problem := _describe_new_name(link, guests, replica):
-        raise UserError(f"{replica.guest}: " + problem)
+        raise UserError(about(replica.guest, problem))
     guest = next((each for each in guests if each.guest == replica.guest), None)
     if guest is None:
         raise UserError(
-            f"{replica.guest}: {link.other} no longer has it",
+            about(replica.guest, f"{link.other} no longer has it"),
             advise(f"kvmha site forget {replica.guest}", "deletes its site replica"),
         )
     if not site_switch.is_meant(name_taken(replica), guest.guest, guest.uuid):
         raise UserError(
-            f"{replica.guest}: is a different guest at {link.other}: UUID {guest.uuid}, here {replica.uuid}"
+            about(replica.guest, f"is a different guest at {link.other}: UUID {guest.uuid}, here {replica.uuid}")
         )
     _check_leave(link, replica)
 
@@ -114,7 +116,7 @@ def _check_at_home(link: Link, guests: Sequence[HomeGuest], replica: Replica) ->
 def _check_leave(link: Link, replica: Replica) -> HomeGuest:
     for guest in link.request(CHECK_LEAVE, taken=(name_taken(replica),)).guests:
         return guest
-    raise SiteError(f"{replica.guest}: {link.other} reports nothing about this guest")
+    raise SiteError(about(replica.guest, f"{link.other} reports nothing about this guest"))
 
 
 def check_switch(standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints | None = None) -> list[str]:
@@ -256,7 +258,7 @@ def _pull(standby: Standby, replica: Replica, at: float, sent: Replica | None = 
         pulled = pull.pull_guest(standby, replica.guest, at=at)
     if pulled.next_backup or pulled.uuid != replica.uuid or not is_same_time(pulled.at, at):
         reason = pulled.failure or "the pull has brought a different backup"
-        raise SiteError(f"{replica.guest}: its site replica has not received the backup: {reason}")
+        raise SiteError(about(replica.guest, f"its site replica has not received the backup: {reason}"))
     return pulled
 
 

@@ -8,6 +8,7 @@ from kvmha.actions.backup_store import cluster_records
 from kvmha.cluster.description import backup_settings, site_yaml
 from kvmha.errors import UserError
 from kvmha.host import CommandMissing
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -47,5 +48,7 @@ def open_standby(host: Host, report: Callable[[str], None]) -> Standby:
     except CommandMissing:
         described = None
     if described is not None and described.site is not None:
-        raise UserError(f"{described.cluster}: this is the home site (run the command at {described.site.standby})")
+        raise UserError(
+            about(described.cluster, f"this is the home site (run the command at {described.site.standby})")
+        )
     raise UserError(NOT_SET_UP)

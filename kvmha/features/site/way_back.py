@@ -37,7 +37,7 @@ from kvmha.policy.site_switch import (
     is_same_time,
     name_taken,
 )
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import about, advise, join, with_remedy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -93,7 +93,7 @@ def _refuse_other_choice(link: Link, replica: Replica, keep: str) -> None:
             + restore
         )
         raise UserError(
-            f"{guest}: too late for --keep {keep}: it is already returning with the {kept} site's data", remedy
+            about(guest, f"too late for --keep {keep}: it is already returning with the {kept} site's data"), remedy
         )
 
 
@@ -131,7 +131,7 @@ def _has_run(standby: Standby, replica: Replica) -> bool:
             + advise(f"kvmha site switch {replica.guest}")
             + ", which adds it again with its disks as they are"
         )
-        raise UserError(f"{replica.guest}: has run at {standby.name}, and is no longer a guest there", remedy)
+        raise UserError(about(replica.guest, f"has run at {standby.name}, and is no longer a guest there"), remedy)
     return False
 
 
@@ -167,12 +167,12 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
             elif is_given_up and at:
                 link.request(WRITE, taken=taken, at=at)
             if standby.is_active(replica):
-                raise SiteError(f"{guest}: something has started it at {standby.name} during kvmha site back")
+                raise SiteError(about(guest, f"something has started it at {standby.name} during kvmha site back"))
             reply = link.request(RESUME, taken=taken, at=at, wait_s=wait_s)
             outage_s = None if stopped_at is None else standby.host.now() - stopped_at
         # The wait for its service may have taken minutes.
         if standby.is_active(replica):
-            raise SiteError(f"{guest}: " + format_twice(guest, standby.name))
+            raise SiteError(about(guest, format_twice(guest, standby.name)))
         with _tell_way_on(guest, link.other):
             _withdraw(standby, link, replica)
         for aside in filter(None, (each.absence.aside for each in reply.guests if replica.keep != HOME)):
@@ -247,7 +247,7 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
         at = next((backup.at for backup in backups if backup.id == aside), 0.0)
     if not at:
         remedy = "run " + advise(f"kvmha site back {replica.guest} --keep {STANDBY}")
-        raise UserError(f"{replica.guest}: {link.other} no longer has the backup {aside} of its own data", remedy)
+        raise UserError(about(replica.guest, f"{link.other} no longer has the backup {aside} of its own data"), remedy)
     return link.request(WRITE, taken=(name_taken(replica),), at=at).at
 
 
@@ -263,8 +263,11 @@ def _release(standby: Standby, link: Link, replica: Replica, listener: LastBacku
     if keep != HOME and not link.request(WRITE, taken=taken, at=at, is_next=is_next, changes=listener.changes).at:
         if keep:
             raise SiteError(
-                f"{guest}: --keep {keep} is not applied: {link.other} has just taken the guest back with kvmha site "
-                "back --lost"
+                about(
+                    guest,
+                    f"--keep {keep} is not applied: {link.other} has just taken the guest back with kvmha site "
+                    "back --lost",
+                )
             )
         standby.report(f"{guest}: {link.other} has taken the guest back, and runs it from its own disks")
         keep = HOME

@@ -14,7 +14,7 @@ from kvmha.nodes import own_name
 from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import BACKUP, DiskSnapshot, join_parts
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
 
 if TYPE_CHECKING:
@@ -95,7 +95,9 @@ class ClusterSnapshots:
         """Raise UserError if a snapshot has this name."""
         for listed in (listed for listed in self.snapshots if listed.name == name):
             remedy = "choose another name, or run " + advise(f"kvmha snapshot remove {self._guest} {name}")
-            raise UserError(f"{self._guest}: its snapshot {listed.snapshot.id} already has the name {name}", remedy)
+            raise UserError(
+                about(self._guest, f"its snapshot {listed.snapshot.id} already has the name {name}"), remedy
+            )
 
     def _find_in_images(self, document: Document, guest: Resource) -> dict[str, ImageSnapshot]:
         images = GuestImages(self._host, document, guest.name)
@@ -119,7 +121,9 @@ class ClusterSnapshots:
             or (snapshot_id is None and listed.snapshot.kind != BACKUP)
         ]
         if not self.snapshots or (not chosen and snapshot_id is None):
-            raise UserError(f"{self._guest}: no snapshot", advise(f"kvmha snapshot create {self._guest}", "makes one"))
+            raise UserError(
+                about(self._guest, "no snapshot"), advise(f"kvmha snapshot create {self._guest}", "makes one")
+            )
         if not chosen:
             raise no_such(
                 "snapshot", str(snapshot_id), [listed.name or listed.snapshot.id for listed in self.snapshots]

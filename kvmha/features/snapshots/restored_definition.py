@@ -10,6 +10,7 @@ from kvmha.actions.guest_data import guest_files, live_cluster
 from kvmha.errors import UserError
 from kvmha.firmware import paths
 from kvmha.host import CommandError
+from kvmha.remedy import about
 from kvmha.tools.domain import boot_order, differences, drives
 from kvmha.tools.domain.disks import parse_hard_disks
 
@@ -63,7 +64,10 @@ class RestoredDefinition:
             if target not in now or now[target].image.label != disk.image.label:
                 expected = "a snapshot cannot be restored after a disk was moved or removed"
                 raise UserError(
-                    f"{guest}: {target} was {disk.image.label} at the time of the snapshot, and is not now ({expected})"
+                    about(
+                        guest,
+                        f"{target} was {disk.image.label} at the time of the snapshot, and is not now ({expected})",
+                    )
                 )
         if self._kept:
             self._store = GuestStore(host, document, options)

@@ -16,7 +16,7 @@ from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import disk_snapshots
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -104,9 +104,9 @@ class GuestImages:
         if self.identity is None:
             overwritten_disks.refuse_running(host, guest_watch.gather_snapshot(host, guest), guest)
         elif self.libvirt.backup_socket(self.identity) is not None:
-            raise HeldError(f"{guest}: a backup is under way", "wait for its end")
+            raise HeldError(about(guest, "a backup is under way"), "wait for its end")
         elif parse_tree(self.definition).find("devices/disk/mirror") is not None:
-            raise HeldError(f"{guest}: a disk is being copied", "wait for its end")
+            raise HeldError(about(guest, "a disk is being copied"), "wait for its end")
 
     def prepare(self) -> dict[str, int]:
         """Return the bytes of each image, and do what would keep a frozen guest waiting. Raises UserError."""
@@ -114,7 +114,7 @@ class GuestImages:
         for target, disk in self.disks.items():
             if disk.is_shareable:
                 raise UserError(
-                    f"{self.guest}: no snapshot made: {target} is <shareable/>, so other guests may write to it"
+                    about(self.guest, f"no snapshot made: {target} is <shareable/>, so other guests may write to it")
                 )
             # Also shows that the storage answers: QEMU would wait for it with the guest standing still.
             sizes[target] = self.query(target).size

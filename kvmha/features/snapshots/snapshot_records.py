@@ -20,6 +20,7 @@ from kvmha.firmware import copies
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools import libvirt
 from kvmha.tools.domain import DomainXmlError, parse_identity
 
@@ -59,9 +60,9 @@ def parse_label(guest: str, name: str | None, note: str) -> SnapshotRecord:
     """Return a record with a name, if one is given, and a note. Raises UserError."""
     if name is not None and (not NAME.fullmatch(name) or ID.fullmatch(name)):
         expected = "up to 64 letters, digits, ., _, + and -, and not 8 hexadecimal digits, as an id has"
-        raise UserError(f"{guest}: --name: not valid: {json.dumps(name)} (expected {expected})")
+        raise UserError(about(guest, f"--name: not valid: {json.dumps(name)} (expected {expected})"))
     if not note.isprintable() or len(note) > LONGEST_NOTE:
-        raise UserError(f"{guest}: --note: not valid (expected one line of {LONGEST_NOTE} characters at most)")
+        raise UserError(about(guest, f"--note: not valid (expected one line of {LONGEST_NOTE} characters at most)"))
     return SnapshotRecord(name=name or "", note=note)
 
 

@@ -30,7 +30,7 @@ from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, join_parts
 from kvmha.policy.units import MIB
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -70,7 +70,7 @@ def choose_snapshot(
     nodes = chosen.nodes
     if chosen.missing:
         lost = f"{', '.join(chosen.missing)} (a snapshot cannot be restored after a disk was moved or removed)"
-        raise UserError(f"{guest}: snapshot {snapshot.id} lacks {lost}")
+        raise UserError(about(guest, f"snapshot {snapshot.id} lacks {lost}"))
     if nodes and node not in nodes:
         is_running = any(each.nodes for each in cluster.guests if each.name == guest)
         remedy = (
@@ -78,9 +78,9 @@ def choose_snapshot(
             if is_running
             else advise_again(f"run the command on {nodes[0]}", node=nodes[0])
         )
-        raise UserError(f"{guest}: snapshot {snapshot.id} is not on {node}", remedy)
+        raise UserError(about(guest, f"snapshot {snapshot.id} is not on {node}"), remedy)
     if listed.hosts[node] is not host:
-        raise UserError(f"{guest}: runs on {node}", advise_again("run the command there", node=node))
+        raise UserError(about(guest, f"runs on {node}"), advise_again("run the command there", node=node))
     return chosen
 
 
@@ -111,7 +111,9 @@ def restore_snapshot(
     is_dry_run = options.is_dry_run
     if with_definition and listed.record is None:
         cause = "a backup or an older kvmha made it, or the node that has the definition is away"
-        raise UserError(f"{guest}: snapshot {snapshot.id} has no definition: {cause} (leave {WITH_DEFINITION} out)")
+        raise UserError(
+            about(guest, f"snapshot {snapshot.id} has no definition: {cause} (leave {WITH_DEFINITION} out)")
+        )
     option = WITH_DEFINITION if with_definition else ""
     again = advise(f"kvmha snapshot restore {guest} {snapshot.id} {option}", node=own_name(host))
     remedy = "its disks may be half written, and the cluster keeps it stopped; " + again
@@ -166,7 +168,7 @@ class _Restore:
             with contextlib.suppress(CommandMissing):
                 stored = snapshot_volumes.find_snapshots(host, guest).get(snapshot.id)
         if stored is None and self._in_images is None:
-            raise UserError(f"{guest}: snapshot {snapshot.id} was removed meanwhile")
+            raise UserError(about(guest, f"snapshot {snapshot.id} was removed meanwhile"))
         self._volumes = stored.volumes if stored is not None else {}
         self._snapshot = snapshot = join_parts(stored.snapshot, snapshot) if stored is not None else snapshot
         self._replicated = {disk.target: disk for disk in disks}
@@ -175,8 +177,11 @@ class _Restore:
         self._image_sizes = self._read_image_sizes(pool_disks.read(document.records).values())
         if find_params(document, guest).get("snapshot") and guest_watch.obstacle(cluster, guest):
             raise UserError(
-                f"{guest}: cannot be restored while it runs, as it would resume from saved memory that does not "
-                "match the restored disks",
+                about(
+                    guest,
+                    "cannot be restored while it runs, as it would resume from saved memory that does not "
+                    "match the restored disks",
+                ),
                 "run " + advise(f"kvmha guest stop {guest}") + ", then restore again",
             )
         self._least_sizes = {name: size if name in replicated else 0 for name, size in sorted(snapshot.disks.items())}
@@ -196,13 +201,16 @@ class _Restore:
         same.update(self._in_images.snapshot.disks if self._in_images is not None else ())
         for target in sorted({*origins, *self._images.disks, *snapshot.disks} - same):
             raise UserError(
-                f"{self._guest}: {target} is not the same disk in the guest and in snapshot {snapshot.id} (a disk was "
-                f"added, moved or removed since; if it was added, give {WITH_DEFINITION} to take it out)"
+                about(
+                    self._guest,
+                    f"{target} is not the same disk in the guest and in snapshot {snapshot.id} (a disk was "
+                    f"added, moved or removed since; if it was added, give {WITH_DEFINITION} to take it out)",
+                )
             )
         for disk in self._replicated.values():
             if disk.size < snapshot.disks[disk.target]:
                 sizes = f"{disk.size} bytes (the snapshot has {snapshot.disks[disk.target]})"
-                raise UserError(f"{self._guest}: {disk.target} is too small: {sizes}")
+                raise UserError(about(self._guest, f"{disk.target} is too small: {sizes}"))
 
     def _read_image_sizes(self, in_pools: Collection[PoolDisk]) -> dict[str, int]:
         """Return the bytes that each image keeps."""
@@ -295,7 +303,7 @@ class _Restore:
             # The agent writes it into the definition if the guest has come to other images.
             if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:
                 raise UserError(
-                    f"{guest}: not restored: its disks have changed in the meantime (run the command again)"
+                    about(guest, "not restored: its disks have changed in the meantime (run the command again)")
                 )
             return overwritten_disks.find_guest_disks(host, guest, self._least_sizes, without_layers=True)
         except BaseException:
@@ -334,8 +342,11 @@ def _check_room(host: Host, cluster: ClusterSnapshot, sizes: Mapping[ReplicatedD
         for pool, size in needed.items():
             if pool.data_percent + 100 * size / pool.size > KEEP_LIMIT_PERCENT:
                 raise UserError(
-                    f"{name}: thin pool {pool.name} is {pool.data_percent:.0f} % full, and the restore writes up to "
-                    f"{size // MIB} MiB (extend the pool with lvextend)"
+                    about(
+                        name,
+                        f"thin pool {pool.name} is {pool.data_percent:.0f} % full, and the restore writes up to "
+                        f"{size // MIB} MiB (extend the pool with lvextend)",
+                    )
                 )
 
 

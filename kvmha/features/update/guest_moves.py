@@ -14,6 +14,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE, READ, describe
 from kvmha.policy.migration_preflight import RETURNS
+from kvmha.remedy import about
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 
@@ -68,13 +69,13 @@ class GuestMoves:
                 planned = plan_drain(context, node)
                 name_other_domains(context, node, self.reporter.warning)
                 if planned.refusals:
-                    raise UserError(f"{node}: cannot be drained: {'; '.join(planned.refusals)}")
+                    raise UserError(about(node, f"cannot be drained: {'; '.join(planned.refusals)}"))
                 result = Drain(context, node, planned.plan, self.reporter).run()
             if result.was_interrupted:
                 raise KeyboardInterrupt
             remaining = result.remaining
         if remaining:
-            raise UserError(f"{node}: not empty: {', '.join(remaining)} still runs there")
+            raise UserError(about(node, f"not empty: {', '.join(remaining)} still runs there"))
 
     def wait_for_commands(self, node: str) -> None:
         """Wait until no command runs on a node that its end would harm. Raises UserError, CommandError."""
@@ -82,7 +83,7 @@ class GuestMoves:
             held = [claim for claim in claims.query(NodeAccess(self.host)) if claim.node == node and claim.kind != READ]
             if not held:
                 return
-        raise UserError(f"{node}: a command still runs there: {describe(held[0], self.host.wall_clock())}")
+        raise UserError(about(node, f"a command still runs there: {describe(held[0], self.host.wall_clock())}"))
 
     def undrain(self, node: str) -> None:
         """Let the cluster use a node again, if it does not yet. Raises CommandError."""
@@ -125,7 +126,7 @@ class GuestMoves:
         for name in self.existing(guests):
             reason = self.migrate(name, node)
             if reason:
-                raise UserError(f"{name}: cannot return to {node}: {reason}")
+                raise UserError(about(name, f"cannot return to {node}: {reason}"))
 
     def find_way_back_problem(self, updated: str, old_nodes: Sequence[str]) -> str:
         """Migrate one guest between an updated node and an old one in both directions.

@@ -10,7 +10,7 @@ from kvmha.features.update.guest_moves import IDLE_LIMIT_S
 from kvmha.host import CommandError
 from kvmha.nodes import readiness
 from kvmha.policy.update_run import RUNNING, STOPPED
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon, crm_resource
 from kvmha.tools.systemd import systemctl
 
@@ -44,9 +44,11 @@ def refuse_second_run(access: NodeAccess, last: UpdateRun | None) -> None:
                 continue
             answer = readiness.query_readiness(access, node.name)
             if answer.drill:
-                raise UserError(f"{node.name}: {answer.drill} is run from there (wait for its end, or end it there)")
+                raise UserError(
+                    about(node.name, f"{answer.drill} is run from there (wait for its end, or end it there)")
+                )
             if answer.why and last is not None and last.state == RUNNING and last.runner == node.name:
-                raise UserError(f"{node.name}: may still run the update, and cannot be asked: {answer.why}")
+                raise UserError(about(node.name, f"may still run the update, and cannot be asked: {answer.why}"))
 
 
 def read_current_run(access: NodeAccess) -> UpdateRun | None:
@@ -90,7 +92,7 @@ def hand_over(access: NodeAccess, run: UpdateRun, options: Sequence[str]) -> str
             _wait_for_start(access, node.name)
             return node.name
     reason = "; ".join(reasons) or with_remedy("no other node is in use", advise("kvmha status", "shows why"))
-    raise UserError(f"{access.here}: has to be updated from another node: " + reason)
+    raise UserError(about(access.here, "has to be updated from another node: " + reason))
 
 
 def _wait_for_start(access: NodeAccess, node: str) -> None:
@@ -104,6 +106,6 @@ def _wait_for_start(access: NodeAccess, node: str) -> None:
         if state not in ("active", "activating"):
             break
     raise UserError(
-        f"{node}: does not go on with the update",
+        about(node, "does not go on with the update"),
         advise(f"journalctl --unit={UNIT}", "says why", node=node, place="there"),
     )

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.remedy import about
 from kvmha.tools.systemd import systemctl
 
 if TYPE_CHECKING:
@@ -43,4 +44,4 @@ def reboot(access: NodeAccess, node: str, boot: str) -> None:
         except CommandError:
             # It is on its way down, or up.
             pass
-    raise UserError(f"{node}: not up {BOOT_LIMIT_S / 60:.0f} minutes after its reboot (look at its console)")
+    raise UserError(about(node, f"not up {BOOT_LIMIT_S / 60:.0f} minutes after its reboot (look at its console)"))

@@ -11,7 +11,7 @@ from kvmha.host import CommandError
 from kvmha.policy import fencing_proof, update_run
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.update_run import NodeNetwork, find_network_loss
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import crm_mon
@@ -130,13 +130,13 @@ def join_cluster(access: NodeAccess, node: str, before: NodeNetwork) -> None:
     try:
         access.run(node, "sh", "-c", START, timeout=SERVICE_TIMEOUT_S)
     except CommandError as error:
-        raise UserError(f"{node}: the cluster does not start there: {error}") from None
+        raise UserError(about(node, f"the cluster does not start there: {error}")) from None
     problem = ""
     for _ in host.poll(JOIN_LIMIT_S, INTERVAL_S):
         problem = _find_problem(access, node, before)
         if not problem:
             return
-    raise UserError(f"{node}: {problem} {JOIN_LIMIT_S / 60:.0f} minutes after the start of the cluster there")
+    raise UserError(about(node, f"{problem} {JOIN_LIMIT_S / 60:.0f} minutes after the start of the cluster there"))
 
 
 def _find_problem(access: NodeAccess, node: str, before: NodeNetwork) -> str:
@@ -161,4 +161,4 @@ def prove_fencing(access: NodeAccess, node: str, others: tuple[str, ...]) -> Non
     judged = fencing_proof.judge_paths(paths, fence_trials.recorded_trials(facts), now=now)
     is_proven, message = fencing_proof.summarize_proofs(judged, now=now)
     if not is_proven:
-        raise UserError(f"{node}: fencing does not work: {message}", advise("kvmha fence prove", "shows more"))
+        raise UserError(about(node, f"fencing does not work: {message}"), advise("kvmha fence prove", "shows more"))

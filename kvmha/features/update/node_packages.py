@@ -11,6 +11,7 @@ from kvmha.features.update import node_boot
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Completed
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.program_version import parse_version
+from kvmha.remedy import about
 from kvmha.tools.packages import apt, dnf, zypper
 from kvmha.tools.systemd import systemctl
 
@@ -66,7 +67,7 @@ def find_manager(access: NodeAccess, node: str) -> PackageManager:
         if manager.found_by in paths:
             return manager
     names = ", ".join(manager.name for manager in MANAGERS)
-    raise UserError(f"{node}: no package manager found (expected one of {names})")
+    raise UserError(about(node, f"no package manager found (expected one of {names})"))
 
 
 def fetch_lists(access: NodeAccess, node: str, manager: PackageManager) -> None:
@@ -125,7 +126,7 @@ def _query_list(
         if updates or not done.rc:
             return updates
     begin = " ".join(done.out.split())[:80] or "nothing"
-    raise UserError(f"{node}: the answer of {manager.name} is not understood: {begin} (update this node by hand)")
+    raise UserError(about(node, f"the answer of {manager.name} is not understood: {begin} (update this node by hand)"))
 
 
 def _run_manager(
@@ -135,7 +136,7 @@ def _run_manager(
         return access.run(node, *ENGLISH, *argv, timeout=REFRESH_TIMEOUT_S, ok=codes)
     except CommandFailed as error:
         reason = manager.find_error(f"{error.done.err}\n{error.done.out}") or str(error)
-        raise UserError(f"{node}: packages cannot be listed: {reason}") from None
+        raise UserError(about(node, f"packages cannot be listed: {reason}")) from None
 
 
 def is_reboot_pending(access: NodeAccess, node: str) -> bool:
@@ -171,10 +172,10 @@ def install_updates(access: NodeAccess, node: str, manager: PackageManager) -> N
     if wait_for_installation(access, node) == "failed":
         output = access.run(node, "tail", "--lines=200", INSTALL_LOG, timeout=QUERY_TIMEOUT_S).out
         reason = manager.find_error(output) or "the installation failed"
-        raise UserError(f"{node}: {reason} ({INSTALL_LOG} there has the details)")
+        raise UserError(about(node, f"{reason} ({INSTALL_LOG} there has the details)"))
     # A service that was ended by that has not failed.
     if node_boot.query_boot(access, node) != boot:
-        raise UserError(f"{node}: rebooted while packages were being installed (the node's journal may say why)")
+        raise UserError(about(node, "rebooted while packages were being installed (the node's journal may say why)"))
 
 
 def wait_for_installation(access: NodeAccess, node: str) -> str:

@@ -33,7 +33,7 @@ from kvmha.policy.update_run import (
     UpdateRun,
     shorten_differences,
 )
-from kvmha.remedy import join, with_remedy
+from kvmha.remedy import about, join, with_remedy
 from kvmha.tools.network.service_clients import Clients
 
 if TYPE_CHECKING:
@@ -176,7 +176,7 @@ class UpdateRunner:
         """Return a node with the packages that there are for it now. Raises UserError if it cannot be updated."""
         plan = update_plan.plan_packages(self.access, node.node)
         if plan.problems:
-            raise UserError(f"{node.node}: {'; '.join(plan.problems)}")
+            raise UserError(about(node.node, f"{'; '.join(plan.problems)}"))
         updates = merge_updates(node.updates, plan.updates)
         node = node.replace(left_out=tuple(update.name for update in plan.left_out))
         return node.replace(updates=updates, needs_reboot=node.needs_reboot or plan.needs_reboot)
@@ -187,7 +187,7 @@ class UpdateRunner:
         if drill_gates.QUORUM not in self.run.despite and (member is None or member.is_online):
             problem = update_plan.find_quorum_problem(self.host, name)
             if problem:
-                raise UserError(f"{name}: " + problem)
+                raise UserError(about(name, problem))
         if drill_gates.MIGRATION not in self.run.despite:
             # One may have begun since the gates were passed.
             self.moves.wait_for_commands(name)
@@ -249,14 +249,14 @@ class UpdateRunner:
         for _ in self.host.poll(DISKS_LIMIT_S, DISKS_INTERVAL_S):
             failure = update_plan.find_failure(self.host)
             if failure and drill_gates.REST not in self.run.despite:
-                raise UserError(f"{name}: {failure} (fix it, and clear the failure as kvmha status says)")
+                raise UserError(about(name, f"{failure} (fix it, and clear the failure as kvmha status says)"))
             problem = update_plan.find_disk_problem(self.host)
             if not problem:
                 return
             if not was_reported:
                 self._report(f"{name}: waiting for DRBD: {problem}")
                 was_reported = True
-        raise UserError(f"{name}: " + problem)
+        raise UserError(about(name, problem))
 
     def _prove_way_back(self, node: NodeUpdate) -> None:
         """Prove that guests can migrate to the old version, and that its nodes can join again. Raises UserError."""

@@ -11,6 +11,7 @@ import urllib.request
 from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -62,7 +63,7 @@ def _make_request(url: str, label: str) -> urllib.request.Request:
         is_valid = False
     if not is_valid:
         raise UserError(
-            f"{label}: not a URL (expected http:// or https://; in a password, write / as %2F, ? as %3F, # as %23)"
+            about(label, "not a URL (expected http:// or https://; in a password, write / as %2F, ? as %3F, # as %23)")
         )
     login, _, server = parts.netloc.rpartition("@")
     address = urllib.parse.quote(parts._replace(netloc=server, fragment="").geturl(), safe="%/:=&?~+!$,;'@()*[]")
@@ -89,4 +90,4 @@ def _download_error(label: str, error: Exception) -> UserError:
         reason = str(getattr(error, "reason", error))
     else:
         reason = "the answer is truncated, or is not HTTP"
-    return UserError(f"{label}: cannot download: {reason} (check the address and its login, and try again)")
+    return UserError(about(label, f"cannot download: {reason} (check the address and its login, and try again)"))

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import decode_user_text
 from kvmha.record import Record
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -66,7 +67,7 @@ def read(host: Host, path: str) -> SavedCluster:
         raise cannot_read(path, error) from error
     _check_size(path, len(content), MAX_BYTES)
     if content[:4] in OTHER_FORMATS:
-        raise UserError(f"{path}: cannot read: packed with {OTHER_FORMATS[content[:4]]}", UNPACK)
+        raise UserError(about(path, f"cannot read: packed with {OTHER_FORMATS[content[:4]]}"), UNPACK)
     try:
         if _decompress(content).read(tarfile.BLOCKSIZE).startswith(TAR, TAR_AT):
             return _select_newest(path, _files_in_archive(path, _BoundedStream(path, _decompress(content))))
@@ -75,7 +76,7 @@ def read(host: Host, path: str) -> SavedCluster:
         return SavedCluster(cib=_decode(content, path))
     except (tarfile.TarError, EOFError, OSError, ValueError, lzma.LZMAError, zlib.error) as error:
         message = " ".join(str(error).split())
-        raise UserError(f"{path}: damaged archive or compressed file: {message}") from None
+        raise UserError(about(path, f"damaged archive or compressed file: {message}")) from None
 
 
 def _decode(content: bytes, path: str) -> str:
@@ -87,7 +88,7 @@ def _decode(content: bytes, path: str) -> str:
 
 def _check_size(path: str, size: int, limit: int) -> None:
     if size > limit:
-        raise UserError(f"{path}: cannot read: larger than {limit >> 20} MiB", UNPACK)
+        raise UserError(about(path, f"cannot read: larger than {limit >> 20} MiB"), UNPACK)
 
 
 def _decompress(content: bytes) -> io.BufferedIOBase:
@@ -136,7 +137,7 @@ def _files_in_archive(path: str, stream: Any) -> Iterator[tuple[str, str]]:
     with tarfile.open(fileobj=stream, mode="r:") as archive:
         for count, member in enumerate(archive):
             if count >= MAX_MEMBERS:
-                raise UserError(f"{path}: cannot read: more than {MAX_MEMBERS} files", UNPACK)
+                raise UserError(about(path, f"cannot read: more than {MAX_MEMBERS} files"), UNPACK)
             if member.isfile() and member.name.rpartition("/")[2] in NAMES and (opened := archive.extractfile(member)):
                 kept += member.size
                 _check_size(path, kept, MAX_BYTES)
@@ -159,7 +160,9 @@ def _select_newest(path: str, files: Iterator[tuple[str, str]]) -> SavedCluster:
             # crm_report 2.1.5 takes the first file of that name on the whole node.
             confs[folder] = text
     if not cibs:
-        raise UserError(f"{path}: contains no cib.xml (expected a cluster report, or the output of cibadmin --query)")
+        raise UserError(
+            about(path, "contains no cib.xml (expected a cluster report, or the output of cibadmin --query)")
+        )
     best = max(sorted(cibs), key=lambda name: ("<node_state" in cibs[name], cib_version(cibs[name])))
     return SavedCluster(cib=cibs[best], conf=confs.get(best.rpartition("/")[0], next(iter(confs.values()), None)))
 

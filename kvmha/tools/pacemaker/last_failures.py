@@ -15,6 +15,7 @@ import sys
 from kvmha import running_command
 from kvmha.errors import UserError
 from kvmha.policy.program_version import parse_version
+from kvmha.remedy import about
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import history_marks, node_status, simulated_events, stale_history
 from kvmha.tools.pacemaker.crm_attribute import Attribute
@@ -87,7 +88,9 @@ class LastFailures:
             resource = status.resource(entry.resource)
             if resource is None or resource.is_managed:
                 remedy = "try again when it is monitored and the cluster is idle; or migrate or stop it first"
-                raise UserError(f"{entry.resource}: Pacemaker would restart it for this change, {reason} ({remedy})")
+                raise UserError(
+                    about(entry.resource, f"Pacemaker would restart it for this change, {reason} ({remedy})")
+                )
             problem = f"Pacemaker will restart it for this change once it is managed again, {reason}"
             _warn(entry, problem, "end the maintenance at a time when it may restart")
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import COMMAND_TIMEOUT_S, resolve_name
 from kvmha.nodes import own_name
+from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
 
@@ -37,10 +38,10 @@ def find_interfaces(host: Host, link_numbers: tuple[str, ...]) -> tuple[str, ...
     for number in link_numbers or sorted(addresses):
         address = addresses.get(number, {}).get(name)
         if address is None:
-            raise UserError(f"{name}: no such link: {number} (links: {', '.join(sorted(addresses))})")
+            raise UserError(about(name, f"no such link: {number} (links: {', '.join(sorted(addresses))})"))
         here_by = [of_address[ip] for ip in _resolve(host, address) if ip in of_address]
         if not here_by:
-            raise UserError(f"{name}: no interface has the address of link {number}: {address}")
+            raise UserError(about(name, f"no interface has the address of link {number}: {address}"))
         names.append(here_by[0])
     return tuple(dict.fromkeys(names))
 

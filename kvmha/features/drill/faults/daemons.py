@@ -18,6 +18,7 @@ from kvmha.features.drill.faults.plan import (
 )
 from kvmha.host import SIGKILL
 from kvmha.policy.guest import GuestIdentity
+from kvmha.remedy import about
 from kvmha.tools.linux import processes
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import systemctl
@@ -72,7 +73,7 @@ def _find_pacemaker_pid(name: str) -> str:
     """Return the process id of one of Pacemaker's daemons, as text. Raises UserError."""
     pids = processes.find_by_program(name)
     if len(pids) != 1:
-        raise UserError(f"{name}: {len(pids)} processes found (expected one)")
+        raise UserError(about(name, f"{len(pids)} processes found (expected one)"))
     return str(pids[0])
 
 
@@ -112,7 +113,7 @@ def kill_guest(host: Host, fault: Fault) -> float:
     guest = GuestIdentity(name=fault.name_of_guest, uuid=fault.uuid)
     pids = qemu_process.find_processes(host, guest)
     if len(pids) != 1:
-        raise UserError(f"{fault.name_of_guest}: {len(pids)} QEMU processes found (expected one)")
+        raise UserError(about(fault.name_of_guest, f"{len(pids)} QEMU processes found (expected one)"))
     at = host.wall_clock()
     host.kill(
         pids[0], SIGKILL, still=lambda: qemu_process.is_process_of_guest(host, pids[0], guest), wait=COMMAND_TIMEOUT_S

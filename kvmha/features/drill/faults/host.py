@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import COMMAND_TIMEOUT_S, Fault, FaultPlan
 from kvmha.nodes import own_name
+from kvmha.remedy import about
 from kvmha.tools.systemd import systemctl
 
 if TYPE_CHECKING:
@@ -33,10 +34,10 @@ def _kernel_crash(host: Host, fault: Fault) -> FaultPlan:
     name = own_name(host)
     if done.rc == 0:
         raise UserError(
-            f"{name}: cannot crash the kernel of a container ({done.out.strip()}): the whole host would crash"
+            about(name, f"cannot crash the kernel of a container ({done.out.strip()}): the whole host would crash")
         )
     if not host.exists(SYSRQ):
-        raise UserError(f"{name}: {SYSRQ} is missing (its kernel was built without it)")
+        raise UserError(about(name, f"{SYSRQ} is missing (its kernel was built without it)"))
     return FaultPlan(act=("sh", "-c", f"echo c >{SYSRQ}"), message="the kernel crashes", is_late=True)
 
 

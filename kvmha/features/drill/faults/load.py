@@ -20,6 +20,7 @@ from kvmha.features.drill.faults.plan import (
 from kvmha.features.drill.faults.storage import MOUNTS, SHARED_SPACE, find_file_system
 from kvmha.nodes import own_name
 from kvmha.policy.units import KIB, MIB
+from kvmha.remedy import about
 from kvmha.tools.linux import capacity, meminfo
 
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ def _memory(host: Host, fault: Fault) -> FaultPlan:
     total, free = (sizes_kib[name] * KIB // MIB for name in ("MemTotal", "MemAvailable"))
     size = fault.size_mib or free - max(SPARED_MIB, total // 10)
     if not 0 < size < free:
-        raise UserError(f"{own_name(host)}: only {free} MiB of memory free (choose an amount with --size MiB)")
+        raise UserError(about(own_name(host), f"only {free} MiB of memory free (choose an amount with --size MiB)"))
     argv = (kvmha_path(host), "drill", "at-node", "load", "--memory", str(size))
     return FaultPlan(
         act=background_argv(fault, *argv, properties=("--property=OOMScoreAdjust=1000",)),
@@ -78,13 +79,16 @@ def _memory(host: Host, fault: Fault) -> FaultPlan:
 def _io(host: Host, fault: Fault) -> FaultPlan:
     folder = (fault.path or "/var/tmp").rstrip("/") or "/"  # a big file, which /tmp may not take
     if not host.exists(folder):
-        raise UserError(f"{own_name(host)}: no such folder: {folder}")
+        raise UserError(about(own_name(host), f"no such folder: {folder}"))
     mount, kind = find_file_system(host.read(MOUNTS), folder)
     # An overlay is fine here: what is written is small, and taken away.
     if kind in SHARED_SPACE and kind != "overlay":
         raise UserError(
-            f"{folder}: its file system {mount} ({kind}) is shared with other hosts"
-            " (give a folder on a local disk with --path)"
+            about(
+                folder,
+                f"its file system {mount} ({kind}) is shared with other hosts"
+                " (give a folder on a local disk with --path)",
+            )
         )
     file = f"{folder if folder != '/' else ''}/{WRITTEN_NAME}"
     size = fault.size_mib or DEFAULT_SIZE_MIB
@@ -98,7 +102,7 @@ def _io(host: Host, fault: Fault) -> FaultPlan:
 def _network(host: Host, fault: Fault) -> FaultPlan:
     peers = of_links.find_peers(host, fault.links)
     if not peers:
-        raise UserError(f"{own_name(host)}: corosync.conf has no other node to send to")
+        raise UserError(about(own_name(host), "corosync.conf has no other node to send to"))
     argv = (kvmha_path(host), "drill", "at-node", "load", *(f"--send-to={address}" for address in peers))
     return FaultPlan(
         act=background_argv(fault, *argv),

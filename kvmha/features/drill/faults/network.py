@@ -10,6 +10,7 @@ from kvmha.errors import UserError
 from kvmha.features.drill.faults import corosync_links as of_links
 from kvmha.features.drill.faults.plan import COMMAND_TIMEOUT_S, NFT_TABLE, Fault, FaultPlan, resolve_name
 from kvmha.nodes import own_name
+from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import tc
 from kvmha.tools.systemd import systemctl
@@ -137,12 +138,14 @@ def _link_delay(host: Host, fault: Fault) -> FaultPlan:
     (name,) = of_links.find_interfaces(host, fault.links)
     discipline = host.run(*tc.show_root_argv(name), timeout=COMMAND_TIMEOUT_S).out.split()
     if discipline[1:2] and (discipline[1] not in PLAIN_QUEUES or discipline[2:3] not in (["0:"], [])):
-        raise UserError(f"{name}: has its own queueing discipline, which this drill would replace: {discipline[1]}")
+        raise UserError(
+            about(name, f"has its own queueing discipline, which this drill would replace: {discipline[1]}")
+        )
     # Tried in a network of its own, which is gone with the command.
     tried = host.run("unshare", "--net", *tc.add_delay_argv("lo", fault.delay_ms), timeout=COMMAND_TIMEOUT_S, ok=None)
     if tried.rc != 0:
         reason = tried.err.strip()[-120:]
-        raise UserError(f"{own_name(host)}: cannot delay packets: {reason} (the kernel needs netem, sch_netem)")
+        raise UserError(about(own_name(host), f"cannot delay packets: {reason} (the kernel needs netem, sch_netem)"))
     return FaultPlan(
         act=tc.add_delay_argv(name, fault.delay_ms),
         undo=(tc.remove_delay_argv(name),),
@@ -166,10 +169,10 @@ def _qdevice_lost(host: Host, fault: Fault) -> FaultPlan:
 def _fencing_lost(host: Host, fault: Fault) -> FaultPlan:
     names = _device_addresses(host, fault.target)
     if not names:
-        raise UserError(f"{fault.target}: no fence device")
+        raise UserError(about(fault.target, "no fence device"))
     without = [name for name, address in names.items() if not address]
     if without:
-        raise UserError(f"{', '.join(without)}: fence device without the option ip, so the drill cannot block it")
+        raise UserError(about(", ".join(without), "fence device without the option ip, so the drill cannot block it"))
     addresses = _resolve_devices(host, names)
     return drop_packets(
         message=f"{', '.join(sorted(names))} at {', '.join(addresses)} cannot be reached",
@@ -185,7 +188,7 @@ def _self_fencing(host: Host, fault: Fault) -> FaultPlan:
         is_target
         and host.run(*systemctl.is_active_argv("sbd"), timeout=COMMAND_TIMEOUT_S, ok=None).out.strip() != "active"
     ):
-        raise UserError(f"{fault.target}: sbd is not running (only sbd could reset the node)")
+        raise UserError(about(fault.target, "sbd is not running (only sbd could reset the node)"))
     # The target reaches nobody's device: it might win the race otherwise, and have the others fenced.
     addresses = _resolve_devices(host, _device_addresses(host, "" if is_target else fault.target))
     cut = of_links.find_interfaces(host, fault.links) if is_target else ()

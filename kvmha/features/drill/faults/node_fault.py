@@ -25,7 +25,7 @@ from kvmha.features.drill.faults.plan import (
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import own_name
 from kvmha.record import MESSAGE_AS_SAID, Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.systemd import systemctl
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def plan_fault(host: Host, node: str, fault: Fault) -> FaultPlan:
         raise UserError(f"wrong node: {name} (the fault is for {node})")
     state = _find_state_file(host)
     if state:
-        raise UserError(f"{node}: already in a drill: {state}", advise("kvmha drill abort", "ends it"))
+        raise UserError(about(node, f"already in a drill: {state}"), advise("kvmha drill abort", "ends it"))
     if fault.name not in PLANS:
         raise no_such("fault", fault.name, PLANS)
     plan = PLANS[fault.name](host, fault)
@@ -166,8 +166,11 @@ def _read_state(host: Host, path: str) -> Any:
         return None
     except ValueError as error:
         raise UserError(
-            f"{path}: cannot read: {error}; a drill's fault may still be active"
-            " (look for it with nft list ruleset and systemctl status)"
+            about(
+                path,
+                f"cannot read: {error}; a drill's fault may still be active"
+                " (look for it with nft list ruleset and systemctl status)",
+            )
         ) from None
 
 

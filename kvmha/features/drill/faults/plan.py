@@ -8,6 +8,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.systemd import systemctl
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ def resolve_name(host: Host, name: str) -> tuple[str, ...]:
     try:
         done = host.run("getent", "ahosts", name, timeout=COMMAND_TIMEOUT_S)
     except CommandError as error:
-        raise UserError(f"{name}: cannot resolve: {error}") from None
+        raise UserError(about(name, f"cannot resolve: {error}")) from None
     return tuple(dict.fromkeys(line.split()[0] for line in done.out.splitlines() if line.split()))
 
 
@@ -102,4 +103,4 @@ def require_programs(host: Host, plan: FaultPlan) -> None:
     """Raise UserError where a program is missing with which a plan is made or undone."""
     for argv in (plan.act, *plan.undo):
         if argv and host.which(argv[0]) is None:
-            raise UserError(f"{own_name(host)}: {argv[0]} is not installed (this drill needs it)")
+            raise UserError(about(own_name(host), f"{argv[0]} is not installed (this drill needs it)"))

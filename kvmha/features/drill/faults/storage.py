@@ -19,6 +19,7 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.replica import PRIMARY
+from kvmha.remedy import about
 from kvmha.tools import drbd
 from kvmha.tools.block import dmsetup
 from kvmha.tools.drbd import drbd_conf
@@ -100,7 +101,7 @@ def _split_brain(host: Host, fault: Fault) -> FaultPlan:
     is_target = own_name(host) == fault.target
     names = _shared_resources(host, fault.target)
     if is_target and not names:
-        raise UserError(f"{fault.target}: no DRBD resource with a peer")
+        raise UserError(about(fault.target, "no DRBD resource with a peer"))
     if not is_target:
         # A node that finds a split brain disconnects, and has to be connected again.
         return FaultPlan(
@@ -110,15 +111,17 @@ def _split_brain(host: Host, fault: Fault) -> FaultPlan:
     replicas = drbd.replicas(host, timeout=COMMAND_TIMEOUT_S)
     if any(map(is_version_9, replicas)):
         # Its primary begins a generation only with a write. Without one the marked copy would count as the newer.
-        raise UserError(f"{fault.target}: has DRBD 9, and this drill needs 8.4 (drbd-cut works with both)")
+        raise UserError(about(fault.target, "has DRBD 9, and this drill needs 8.4 (drbd-cut works with both)"))
     # Nor does a peer that is not promoted begin one: the marked copy would be copied over it.
     unpromoted = (replica for replica in replicas if not replica.is_promoted)
     written = [replica.resource for replica in unpromoted if any(peer.role == PRIMARY for peer in replica.peers)]
     names = [name for name in names if name in written]
     if not names:
         raise UserError(
-            f"{fault.target}: no DRBD resource is promoted on another node "
-            "(give a node with a secondary replica as --node)"
+            about(
+                fault.target,
+                "no DRBD resource is promoted on another node (give a node with a secondary replica as --node)",
+            )
         )
     return FaultPlan(
         act=("sh", "-c", SPLIT, "part", *names),
@@ -148,13 +151,13 @@ def _drbd_dump(host: Host) -> str:
     try:
         return drbd_conf.dump(host, timeout=COMMAND_TIMEOUT_S)
     except CommandError as error:
-        raise UserError(f"{own_name(host)}: no DRBD resource with a peer: {error}") from None
+        raise UserError(about(own_name(host), f"no DRBD resource with a peer: {error}")) from None
 
 
 def _drbd_cut(host: Host, fault: Fault) -> FaultPlan:
     ports = parse_drbd_ports(_drbd_dump(host))
     if not ports:
-        raise UserError(f"{own_name(host)}: no DRBD resource with a peer")
+        raise UserError(about(own_name(host), "no DRBD resource with a peer"))
     families = [family for family in ("4", "6") if host.exists(f"/proc/sys/net/ipv{family}")]
     routes = [
         f"{family} {port_kind} {port}" for family in families for port in ports for port_kind in ("sport", "dport")
@@ -190,7 +193,7 @@ def _disk_error(host: Host, fault: Fault) -> FaultPlan:
     if done.rc != 0 or len(fields) != 3:
         # It says why first, and that it failed last.
         reason = (done.err or done.out).strip().partition("\n")[0][:120]
-        raise UserError(f"{fault.path}: not a device-mapper device: {reason}")
+        raise UserError(about(fault.path, f"not a device-mapper device: {reason}"))
     name = fields[0]
     number = f"{fields[1]}:{fields[2]}"
     _require_unmounted(host, fault.path, number)
@@ -228,9 +231,9 @@ def _attached_volumes(host: Host) -> list[str]:
 def _require_unmounted(host: Host, path: str, number: str) -> None:
     for mount in mountinfo.read(host):
         if "{}:{}".format(*mount.device) == number:
-            raise UserError(f"{path}: mounted at {mount.point} (expected a device that DRBD or a guest uses)")
+            raise UserError(about(path, f"mounted at {mount.point} (expected a device that DRBD or a guest uses)"))
     if not host.list_names(f"/sys/dev/block/{number}/holders") and not _is_open(host, number):
-        raise UserError(f"{path}: not in use (expected a device that DRBD or a guest uses)")
+        raise UserError(about(path, "not in use (expected a device that DRBD or a guest uses)"))
 
 
 def _is_open(host: Host, number: str) -> bool:
@@ -241,12 +244,15 @@ def _is_open(host: Host, number: str) -> bool:
 def _device_full(host: Host, fault: Fault) -> FaultPlan:
     folder = (fault.path or "/var/lib/pacemaker").rstrip("/") or "/"
     if not host.exists(folder):
-        raise UserError(f"{own_name(host)}: no such folder: {folder}")
+        raise UserError(about(own_name(host), f"no such folder: {folder}"))
     mount, kind = find_file_system(host.read(MOUNTS), folder)
     if kind in SHARED_SPACE or kind.startswith("fuse"):
         raise UserError(
-            f"{folder}: its file system {mount} ({kind}) is shared with other hosts"
-            " (give a folder on a local disk with --path)"
+            about(
+                folder,
+                f"its file system {mount} ({kind}) is shared with other hosts"
+                " (give a folder on a local disk with --path)",
+            )
         )
     file = f"{folder if folder != '/' else ''}/{FILL_NAME}"
     # systemd answers when the shell has ended, and so when it is full.
@@ -281,7 +287,7 @@ def find_file_system(mounts: str, path: str) -> tuple[str, str]:
 def _nfs_lost(host: Host, fault: Fault) -> FaultPlan:
     servers = parse_nfs_servers(host.read(MOUNTS))
     if not servers:
-        raise UserError(f"{own_name(host)}: no NFS mount")
+        raise UserError(about(own_name(host), "no NFS mount"))
     addresses = [address for server in servers for address in resolve_name(host, server)]
     routes = [f"{6 if ':' in address else 4} to {address} dport {NFS_PORT}" for address in addresses]
     return _block_routes(routes, message=f"the NFS server {', '.join(addresses)} cannot be reached")

@@ -16,7 +16,7 @@ from kvmha.policy.pools import DELETING, READY
 from kvmha.policy.unfinished_work import ADD, REMOVE
 from kvmha.policy.units import MIB, parse_size
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, PREFIXES, name_source
 
@@ -78,10 +78,12 @@ def _parse_wish(name: str, words: Sequence[str]) -> Wish:
     fields: dict[str, str] = {}
     for field, _, value in (word.partition("=") for word in words if "=" in word):
         if field not in ("pool", "bus") or field in fields or not value:
-            raise UserError(f"{name}: not valid: {field}={value} (expected pool=NAME and bus=BUS, each once at most)")
+            raise UserError(
+                about(name, f"not valid: {field}={value} (expected pool=NAME and bus=BUS, each once at most)")
+            )
         fields[field] = value
     if fields.get("bus", "virtio") not in PREFIXES:
-        raise UserError(f"{name}: bus: not valid: {fields['bus']} (expected {', '.join(PREFIXES)})")
+        raise UserError(about(name, f"bus: not valid: {fields['bus']} (expected {', '.join(PREFIXES)})"))
     return Wish(what=" ".join(word for word in words if "=" not in word), **fields)
 
 
@@ -128,7 +130,7 @@ def _parse_size(name: str, text: str) -> int:
         size = 0
     if not MIB <= size <= LARGEST:
         expected = "a size from 1M to 1024T, such as 100G, or the name of an unused disk in kvmha disk list"
-        raise UserError(f'{name}: not valid: "{text}" (expected {expected})')
+        raise UserError(about(name, f'not valid: "{text}" (expected {expected})'))
     return size
 
 
@@ -158,7 +160,7 @@ def _define(guest: GuestDisks, disk: PoolDisk, bus: str, node: str) -> PoolDisk:
     disk = guest.make(guest.pools.update(guest.pools.reserve(disk), **fields), node)
     guest.read()
     if disk.target in guest.defined:
-        raise UserError(f"{guest.name}: another command has added a disk {disk.target} in the meantime")
+        raise UserError(about(guest.name, f"another command has added a disk {disk.target} in the meantime"))
     hand_over = functools.partial(guest.pools.hand_over, disk=disk, is_finished=False)
     guest.store.apply(guest.plan(_with_disk(guest, disk, bus), hand_over))
     guest.read()

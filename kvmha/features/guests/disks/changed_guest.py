@@ -20,7 +20,7 @@ from kvmha.features.guests.live_guest import LiveGuest
 from kvmha.host import CommandError
 from kvmha.policy.units import TIB
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.libvirt import LibvirtError
@@ -143,14 +143,14 @@ class GuestDisks(LiveGuest):
         )
         node = next(filter(None, (self.node, *primaries, *(node.name for node in ready))), "")
         if not node:
-            raise UserError(f"{self.name}: none of its nodes is online: {', '.join(allowed)}")
+            raise UserError(about(self.name, f"none of its nodes is online: {', '.join(allowed)}"))
         return node
 
     # ------------------------------------------------------------------ refusals
 
     def refusal(self, target: str, problem: str, remedy: str) -> UserError:
         """Return the error for a disk that is not changed."""
-        return UserError(f"{self.name}: {target} {problem}", remedy)
+        return UserError(about(self.name, f"{target} {problem}"), remedy)
 
     def refuse_jobs(self, *, own_copy: str = "") -> None:
         """Refuse a guest that libvirt is backing up, migrating or copying, but for the copy of one target."""
@@ -159,12 +159,12 @@ class GuestDisks(LiveGuest):
         try:
             blockers = self.libvirt.migration_blockers(self.identity)
         except CommandError as error:
-            raise UserError(f"{self.name}: {self.node}: {error}") from None
+            raise UserError(about(self.name, f"{self.node}: {error}")) from None
         busy = [target for target in blockers.busy_disks if target != own_copy]
         job = "migration" if blockers.is_moving else blockers.job or (busy and f"block job of {', '.join(busy)}")
         if job:
             remedy = "wait for its end, or see " + advise("kvmha disk list") if busy else "wait for its end"
-            raise UserError(f"{self.name}: a {job} is under way", remedy)
+            raise UserError(about(self.name, f"a {job} is under way"), remedy)
 
     def refuse_foreign_use(self, disk: Disk) -> None:
         """Refuse a disk whose size and place are not this guest's business alone."""

@@ -11,6 +11,7 @@ from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.formats import format_bytes, format_size
 from kvmha.policy.unfinished_work import GROW
 from kvmha.policy.units import parse_size
+from kvmha.remedy import about
 from kvmha.storage import layers
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.qemu.qemu_block_commands import parse_broken_bitmap
@@ -29,7 +30,7 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
         amount = parse_size(size_text.removeprefix("+"))
         is_added = size_text.startswith("+")
     except ValueError:
-        raise UserError(f'{name}: not valid: "{size_text}" (expected a size such as 60G, or +10G)') from None
+        raise UserError(about(name, f'not valid: "{size_text}" (expected a size such as 60G, or +10G)')) from None
     with claim_guest(host, name, options, word, size_text) as guest:
         target = guest.find_target(word)
         guest.operation.check_unfinished(guest.live, disk=target)
@@ -136,10 +137,10 @@ def _grow(guest: GuestDisks, disk: Disk, made: PoolDisk | None, size: int) -> No
         # That may have taken long.
         guest.read()
         if guest.find_disk(target).image != disk.image or (was_open and target not in guest.running):
-            raise UserError(f"{guest.name}: was stopped or changed while {target} was being grown")
+            raise UserError(about(guest.name, f"was stopped or changed while {target} was being grown"))
     if target in guest.running:
         if guest.libvirt.query_size(guest.identity, target) > size:
-            raise UserError(f"{guest.name}: {target} was grown further in the meantime")
+            raise UserError(about(guest.name, f"{target} was grown further in the meantime"))
         guest.libvirt.resize(guest.identity, target, size)
     elif made is None:
         GuestImage(guest, disk).grow(size)

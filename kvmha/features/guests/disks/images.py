@@ -10,6 +10,7 @@ from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.remedy import about
 from kvmha.storage import layers
 from kvmha.storage.copier import TIMEOUT_S, copy_disk
 from kvmha.tools import drbd
@@ -123,7 +124,7 @@ class GuestImage:
             yield
         except CommandError as error:
             subject = f"{self._guest.name}: {self._disk.target} on {self.node}"
-            raise UserError(f"{subject}: {error}") from None
+            raise UserError(about(subject, error)) from None
 
     def _run(self, argv: Callable[[BlockAccess], tuple[str, ...]], timeout: float, *, write: bool = False) -> str:
         guest = self._guest

@@ -10,6 +10,7 @@ from kvmha.actions.command_frame.guest_watch import RunWatch
 from kvmha.actions.command_frame.progress import Progress
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.remedy import about
 from kvmha.storage import disk_switch
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
@@ -32,7 +33,7 @@ BITMAP_PREFIX = "kvmha-"
 def refuse_new_actions(root: Element, name: str, watch: RunWatch) -> None:
     """Raise UserError, within a transaction, if the guest may have run anywhere else than it did."""
     if watch.has_run(root):
-        raise UserError(f"{name}: was started, stopped or migrated during the copy, and stays on its old disk")
+        raise UserError(about(name, "was started, stopped or migrated during the copy, and stays on its old disk"))
 
 
 def copy(guest: GuestDisks, disk: PoolDisk, bandwidth_mib_s: int) -> None:
@@ -51,7 +52,9 @@ def copy(guest: GuestDisks, disk: PoolDisk, bandwidth_mib_s: int) -> None:
         mirror = disk_elements.find_mirror(libvirt.query_running(identity), target)
         if mirror is None or mirror.source != disk.source:
             causes = f"it was cancelled (by a migration, for example), or {disk.pool} is full or has failed"
-            raise UserError(f"{guest.name}: the copy of {target} has failed: {causes}. The guest stays on its old disk")
+            raise UserError(
+                about(guest.name, f"the copy of {target} has failed: {causes}. The guest stays on its old disk")
+            )
         if not is_set_up:
             _keep_holes(guest, target, mirror.index)
             libvirt.set_copy_speed(identity, target, bandwidth_mib_s)
@@ -96,8 +99,10 @@ def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
         refuse_new_actions(root, guest.name, watch)
         if not pool_disks.read(cib.read_records(root)).get(disk.name, disk.replace(work_size=0)).work_size:
             raise UserError(
-                f"{guest.name}: the switch to the copy took too long, so the agent has resumed the guest on its old "
-                "disk"
+                about(
+                    guest.name,
+                    "the switch to the copy took too long, so the agent has resumed the guest on its old disk",
+                )
             )
         planned.apply(root)
 
@@ -107,7 +112,7 @@ def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
     done, total = libvirt.query_progress(identity, disk.target)
     if mirror is None or mirror.source != disk.source or not mirror.is_ready or done != total:
         raise UserError(
-            f"{guest.name}: the copy of {disk.target} is no longer complete, and the guest stays on its old disk"
+            about(guest.name, f"the copy of {disk.target} is no longer complete, and the guest stays on its old disk")
         )
     cib.apply_edit(host, store)
 

@@ -22,7 +22,7 @@ from kvmha.host import CommandError
 from kvmha.policy.formats import format_bytes, format_size
 from kvmha.policy.pools import DELETING, MAKING
 from kvmha.policy.unfinished_work import MOVE
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.storage import left_disks
 from kvmha.tools.domain import disk_elements, find_attribute
 from kvmha.tools.domain.disk_elements import name_source
@@ -210,7 +210,7 @@ def _plan_switch(guest: GuestDisks, new: PoolDisk) -> GuestChange:
     """Return the checked change to the definition that names the copy."""
     guest.read()
     if name_source(guest.find_disk(new.target)) != new.origin:
-        raise UserError(f"{guest.name}: {new.target} was changed in its definition during the copy")
+        raise UserError(about(guest.name, f"{new.target} was changed in its definition during the copy"))
     planned = guest.plan(_with_copy(guest, new), functools.partial(guest.pools.hand_over, disk=new, is_finished=False))
     guest.store.check(planned)
     return planned
@@ -224,13 +224,13 @@ def _move_open(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> PoolDi
     new = _make(guest, new, node, must_be_empty=False)
     guest.read()
     if guest.node != node or name_source(guest.find_disk(new.target)) != new.origin or new.target not in guest.running:
-        raise UserError(f"{guest.name}: was stopped, migrated or changed in the meantime")
+        raise UserError(about(guest.name, "was stopped, migrated or changed in the meantime"))
     guest.options.report(f"{guest.name}: copying {new.target} to {new.pool} on {node}")
     try:
         mirror.copy(guest, new, bandwidth_mib_s)
         planned = _plan_switch(guest, new)
         if guest.node != node:
-            raise UserError(f"{guest.name}: was stopped or migrated during the copy, and stays on its old disk")
+            raise UserError(about(guest.name, "was stopped or migrated during the copy, and stays on its old disk"))
         mirror.switch(guest, new, planned)
     except BaseException:
         if guest.node:
@@ -240,7 +240,9 @@ def _move_open(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> PoolDi
     guest.read()
     if not _is_defined(guest, new):
         reason = refusal or "the copy was cancelled, or has failed"
-        raise UserError(f"{guest.name}: {new.target} cannot switch to its copy, and stays on its old disk: {reason}")
+        raise UserError(
+            about(guest.name, f"{new.target} cannot switch to its copy, and stays on its old disk: {reason}")
+        )
     return new
 
 
@@ -263,7 +265,9 @@ def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> Pool
         mirror.refuse_new_actions(root, guest.name, watch)
         if new.target in guest.running or kept_stopped.is_kept_stopped(root, guest.name):
             raise UserError(
-                f"{guest.name}: {new.target} may have been in use during the copy, so the guest stays on its old disk"
+                about(
+                    guest.name, f"{new.target} may have been in use during the copy, so the guest stays on its old disk"
+                )
             )
         planned.apply(root)
 
@@ -284,7 +288,7 @@ def _mark_left(guest: GuestDisks, before: StoredDefinition) -> None:
 def _finish(guest: GuestDisks, new: PoolDisk) -> None:
     """Give up the old disk, once QEMU has let go of it."""
     if new.origin in map(name_source, guest.running.values()):
-        raise UserError(f"{guest.name}: still has {new.origin} open")
+        raise UserError(about(guest.name, f"still has {new.origin} open"))
     done = functools.partial(guest.pools.edit, disk=new, work="", work_size=0, origin="")
     if new.origin in map(name_source, guest.defined.values()):
         cib.apply_edit(guest.host, done)

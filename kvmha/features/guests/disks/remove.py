@@ -9,7 +9,7 @@ from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import change
 from kvmha.features.guests.disks.changed_guest import DiskOutcome, claim_guest
 from kvmha.policy.unfinished_work import ADD, REMOVE
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
@@ -109,8 +109,8 @@ def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> No
             + "; then repeat this command"
         )
         state = "The guest may still release the disk, and will not have it after its next start"
-        raise UnfinishedError(with_remedy(f"{guest.name}: {reason}. {state}", remedy))
+        raise UnfinishedError(with_remedy(about(guest.name, f"{reason}. {state}"), remedy))
     if source in map(name_source, guest.defined.values()):
-        raise UnfinishedError(f"{guest.name}: its definition has {source} again, but the running guest does not")
+        raise UnfinishedError(about(guest.name, f"its definition has {source} again, but the running guest does not"))
     cib.apply_edit(guest.host, guest.plan_release(guest.xml, source).apply)
     guest.demote_closed(source)

@@ -17,6 +17,7 @@ from lxml import etree
 from kvmha import running_command
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
+from kvmha.remedy import about
 from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.cib.reader import Reader
 from kvmha.tools.pacemaker.cib.records import (
@@ -138,14 +139,14 @@ def parse_tree(text: str | bytes, source: str = "the CIB") -> Element:
     if len(text) > MAX_BYTES:
         size = len(text) >> 20
         limit = MAX_BYTES >> 20
-        raise UserError(f"{source}: too large: {size} MiB (at most {limit} MiB, about 3,000 guests)")
+        raise UserError(about(source, f"too large: {size} MiB (at most {limit} MiB, about 3,000 guests)"))
     parser = etree.XMLParser(resolve_entities=False, no_network=True, remove_blank_text=True)
     try:
         root = etree.fromstring(text.encode() if isinstance(text, str) else text, parser)
     except etree.XMLSyntaxError as error:
-        raise UserError(f"{source}: not XML: {error.msg} (expected the output of cibadmin --query)") from None
+        raise UserError(about(source, f"not XML: {error.msg} (expected the output of cibadmin --query)")) from None
     if root.tag != "cib" or root.find("configuration") is None:
-        raise UserError(f"{source}: no <configuration> in a <cib> (expected the output of cibadmin --query)")
+        raise UserError(about(source, "no <configuration> in a <cib> (expected the output of cibadmin --query)"))
     return root
 
 
@@ -298,7 +299,7 @@ def _refuse_truncated_text(root: Element) -> None:
         if any(map(escaping.is_truncated, editor.read_attributes(element).values())):
             version = root.find("configuration/crm_config//nvpair[@name='dc-version']")
             if version is None or not escaping.escapes_fully(version.get("value", "")):
-                raise UserError(f"{element.get('id')}: its value {escaping.REASON}")
+                raise UserError(about(element.get("id"), f"its value {escaping.REASON}"))
 
 
 VERSION_ATTRIBUTES = ("admin_epoch", "epoch", "num_updates")

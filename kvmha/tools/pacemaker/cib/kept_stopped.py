@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker.cib import editor
 
 TYPE_CHECKING = False
@@ -69,7 +69,7 @@ def refuse_at_other_site(root: Element, name: str) -> None:
     """Raise UserError if a guest is kept stopped for another site: its disks are the base of its way back."""
     if is_at_other_site(root, name):
         remedy = "to bring it back, run " + advise(f"kvmha site back {name}", place="at the standby site")
-        raise UserError(f"{name}: is kept stopped, as it has left for another site", remedy)
+        raise UserError(about(name, "is kept stopped, as it has left for another site"), remedy)
 
 
 def read_last_backup(root: Element, name: str, note: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.errors import UserError
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, pool_disks
@@ -38,7 +38,7 @@ def keep(root: Element, before: Mapping[str, StoredDefinition], after: Mapping[s
                 is_kept = is_named(disk, new)
                 if disk.state == DELETING and is_kept and not was_named:
                     raise UserError(
-                        f"{name}: {disk.source} is being deleted", advise("kvmha pool prune", "finishes that")
+                        about(name, f"{disk.source} is being deleted"), advise("kvmha pool prune", "finishes that")
                     )
                 if disk.state != DELETING and (was_named or is_kept):
                     uuid = (was_named and disk.guest_uuid) or parse_identity((new or old).encode()).uuid

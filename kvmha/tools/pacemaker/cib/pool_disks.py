@@ -8,6 +8,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandTimeout
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import plain
+from kvmha.remedy import about
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
@@ -51,11 +52,11 @@ def _parse(name: str, text: str) -> PoolDisk:
     try:
         values = json.loads(text)
         if values["format"] > FORMAT:
-            raise UserError(f"{name}: written by a newer kvmha (upgrade kvmha on this node)")
+            raise UserError(about(name, "written by a newer kvmha (upgrade kvmha on this node)"))
         return from_plain(PoolDisk, values)
     except (ValueError, KeyError, TypeError) as error:
         remedy = "copy the entry back from an earlier CIB in /var/lib/pacemaker/cib"
-        raise UserError(f"{name}: this entry of the CIB cannot be parsed: {error} ({remedy})") from None
+        raise UserError(about(name, f"this entry of the CIB cannot be parsed: {error} ({remedy})")) from None
 
 
 def write(root: Element, disk: PoolDisk) -> None:
