@@ -1,5 +1,15 @@
 """Start a cluster that waits: with all its nodes, or without dead ones.
 
+After a boot up to four things keep the guests stopped, and they end in this order:
+
+1. The *boot wait* (``boot_wait``) keeps Pacemaker from starting, as it would fence a node that is still booting.
+2. corosync has no quorum. In a pair it waits until it has seen both nodes once (wait_for_all).
+3. The *hold* of the shutdown (``shutdown``) is in the configuration. It is removed only with quorum.
+4. DRBD's agent promotes no replica whose peer may have newer data (``lone_replicas``).
+
+``start_all`` switches the missing nodes on; once they have joined, only the hold is left to remove.
+``start_without`` ends each of the four without the dead nodes, and that is where a guest could start a second time.
+
 Invariant: the cluster is told that a node is off only if that node is no member, does not answer ssh, and its fence
 device reports it as off, or no device answers and a person has typed its name. Quorum is forced only after that, and
 only if it holds for every missing node. A start that would lose data ends before all that, unless a person has chosen.
