@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import record_task
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
@@ -32,15 +31,18 @@ def shut_down(args: argparse.Namespace, host: Host) -> int:
     if args.at_node:
         NodeShutdown(host, shutdown.parse_request(args.at_node), report.step).run()
         return 0
-    with record_task(host, "cluster shutdown", details="--ups" if args.ups else "", is_dry_run=args.dry_run):
-        plan = shutdown.plan_shutdown(host, shutdown.ShutdownRequest(is_ups=args.ups))
+
+    def approve(plan: shutdown.ShutdownPlan) -> None:
         for line in _format_plan(plan):
             report.step(line)
-        if not args.dry_run:
-            if not args.ups or args.confirm is not None or sys.stdin.isatty():
-                confirm(plan.cluster, args.confirm, f"The cluster {plan.cluster} is shut down.")
-            shutdown.start_shutdown(host, plan)
-            report.step(f"the shutdown has begun (journalctl --follow --unit={shutdown.UNIT} shows it)")
+        is_upsmon = args.ups and args.confirm is None and not sys.stdin.isatty()
+        only_shows = args.dry_run and args.confirm is None
+        if not is_upsmon and not only_shows:
+            confirm(plan.cluster, args.confirm, f"The cluster {plan.cluster} is shut down.")
+
+    plan = shutdown.shut_down(host, approve, is_ups=args.ups, is_dry_run=args.dry_run)
+    if not args.dry_run:
+        report.step(f"the shutdown has begun (journalctl --follow --unit={shutdown.UNIT} shows it)")
     report.finish(
         cluster=plan.cluster,
         nodes=plan.nodes,

@@ -6,13 +6,10 @@ import contextlib
 import sys
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import record_task
-from kvmha.alert import power_on
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
-from kvmha.features.power import boot_wait, leftovers
-from kvmha.features.power.cold_start import ColdStart
+from kvmha.features.power import boot_wait, start
 from kvmha.record import plain
 
 if TYPE_CHECKING:
@@ -32,10 +29,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         boot_wait.wait_at_boot(host, report.step)
         return 0
     if args.due:
-        errors = power_on.power_on_overdue_nodes(host)
-        for node, error in errors.items():
-            report.step(f"{node}: may still be off: {error}" if error else f"{node}: switched on")
-        leftovers.end_leftovers(host, report.step)
+        start.run_due_work(host, report.step)
         return 0
 
     def confirm_off(node: str, question: str) -> None:
@@ -43,24 +37,22 @@ def run(args: argparse.Namespace, host: Host) -> int:
             confirm(node, node if node in args.confirm else None, question)
 
     named = tuple(dict.fromkeys(args.without))
-    details = " ".join(f"--without {node}" for node in named)
-    with record_task(host, "cluster start", details=details, is_dry_run=args.dry_run) as operation:
-        start = ColdStart(host, timeout=args.wait, is_dry_run=args.dry_run, report=report.step)
-        result = (
-            start.start_without(named, confirm=confirm_off, accepts_loss=args.accept_loss, is_partial=args.partial)
-            if named
-            else start.start_all()
-        )
-        is_complete = not (result.missing or result.stopped or result.refused)
-        operation.end(0 if is_complete else INCOMPLETE)
+    request = start.StartRequest(
+        without=named,
+        timeout=args.wait,
+        accepts_loss=args.accept_loss,
+        is_partial=args.partial,
+        is_dry_run=args.dry_run,
+    )
+    result = start.start_cluster(host, request, report.step, confirm_off)
     for line in result.stopped:
         report.step(line)
     if result.predicted_s is not None:
         report.step(f"in a cold start the guests are back about {result.predicted_s:.0f} s after Pacemaker has started")
-    if is_complete and not args.dry_run:
+    if result.is_complete and not args.dry_run:
         report.step(f"the cluster runs{' without ' + ', '.join(named) if named else ''}, and has started its guests")
     report.finish(**plain(result))
-    return 0 if is_complete or args.dry_run else INCOMPLETE
+    return 0 if result.is_complete or args.dry_run else INCOMPLETE
 
 
 def _check_options(args: argparse.Namespace) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from kvmha.alert import power_on
 from kvmha.cli import output
 from kvmha.cli.arguments.fence import MAX_COUNT
 from kvmha.cli.drill import report
@@ -15,6 +14,7 @@ from kvmha.cluster.downtime.drill_records import PASSED
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError
 from kvmha.features.drill import fence_proof
+from kvmha.features.power.start import power_on_fenced
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import fencing_proof, level_proofs
 from kvmha.record import plain
@@ -114,7 +114,7 @@ def _print_progress(text: str) -> None:
 
 def switch_on(args: argparse.Namespace, host: Host) -> int:
     """Switch the noted nodes on, and print the result for each."""
-    results = power_on.power_on_noted_nodes(host, is_dry_run=args.dry_run)
+    results = power_on_fenced(host, is_dry_run=args.dry_run)
     if not args.json:
         success = "would be switched on" if args.dry_run else "switched on"
         for node, reason in results.items():

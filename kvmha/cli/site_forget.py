@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.features.site import forget, this_site
-from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site import TAKEN, list_disks
 
 if TYPE_CHECKING:
@@ -25,12 +24,8 @@ def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby
     home = standby.settings.of or ""
     if args.confirm is not None:
         check_confirmation(home if args.lost else guest, args.confirm)
-    with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CONTROL):
-        replica = forget.check_stay(standby, guest, is_lost=args.lost)
-        if args.lost:
-            confirm_loss(args, f"After this, {guest} cannot go back to {home} with kvmha site back.", home)
-        if operation.proceed(by_transaction=True):
-            forget.let_stay(standby, replica, is_lost=args.lost)
+    confirm = functools.partial(confirm_loss, args, name=home)
+    forget.keep_guest(standby, guest, confirm, is_lost=args.lost, is_dry_run=args.dry_run)
     return _report_stay(report, standby, guest, "would be" if args.dry_run else "is")
 
 
@@ -48,9 +43,7 @@ def _forget_moved(args: argparse.Namespace, report: ChangeReport, standby: Stand
     guest = args.guest
     if standby.is_guest(standby.read_state().moved[guest]):
         return _report_stay(report, standby, guest, "is already")
-    with operate(standby.host, "site forget", is_dry_run=args.dry_run) as operation:
-        if operation.proceed(by_transaction=True):
-            forget.forget_moved(standby, guest)
+    forget.forget_moved(standby, guest, is_dry_run=args.dry_run)
     verb = "would be" if args.dry_run else "is"
     report.step(f"{guest}: is no longer a guest of {standby.name}, and {verb} forgotten; its backups stay")
     report.finish(guest=guest, disks=[])
@@ -73,10 +66,7 @@ def forget_guest(args: argparse.Namespace, host: Host) -> int:
     for disk in disks:
         report.step(f"{guest}: {'would delete' if args.dry_run else 'deletes'} {disk}")
     confirm_loss(args, f"After this, {guest} cannot be started at {standby.name}; its backups stay.")
-    with operate(host, "site forget", is_dry_run=args.dry_run) as operation, standby.hold(guest, CHANGE):
-        if operation.proceed(by_transaction=True):
-            forget.forget_replica(standby, guest)
-            report.step(f"{guest}: its site replica is deleted; its backups stay in {standby.backup.repository}")
+    forget.forget_replica(standby, guest, is_dry_run=args.dry_run)
     if not replica.removed_at and guest in (standby.settings.guests or (guest,)):
         report.step(
             f"{guest}: the next pull makes a new site replica if the home site has the guest (leave it out of "

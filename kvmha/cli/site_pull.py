@@ -5,14 +5,12 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
-from kvmha.features.site import pull_timer, this_site
+from kvmha.features.site import pull_task, pull_timer, this_site
 from kvmha.features.site.pull_round import FAILED, UPDATED, PullRound
 from kvmha.host import CommandMissing
 from kvmha.policy.site import format_slow_line
-from kvmha.tools.systemd import background
 
 if TYPE_CHECKING:
     import argparse
@@ -27,21 +25,17 @@ def _run(
     args: argparse.Namespace, host: Host, report: ChangeReport, work: Callable[[Operation], Iterable[PullOutcome]]
 ) -> tuple[int, list[PullOutcome]]:
     """Print what comes of each guest; return the exit code too."""
-    background.yield_to_guests(host)
-    outcomes = []
-    with operate(host, "site pull", is_dry_run=args.dry_run, is_background=args.due) as operation:
-        for outcome in work(operation):
-            outcomes.append(outcome)
-            if outcome.result == FAILED:
-                print_progress(f"kvmha: {outcome.guest}: {outcome.message}")
-            elif outcome.result == UPDATED or not args.due:
-                report.step(f"{outcome.guest}: {outcome.message}")
-            if outcome.obstacle and (outcome.result == UPDATED or not args.due):
-                print_progress(f"kvmha: {outcome.guest}: cannot be started here: {outcome.obstacle}")
-        code = operation.end(int(any(it.result == FAILED or (it.obstacle and not args.due) for it in outcomes)))
-        if args.due and not any(outcome.result in (UPDATED, FAILED) for outcome in outcomes):
-            operation.drop_task()
-    return code, outcomes
+
+    def print_outcome(outcome: PullOutcome) -> None:
+        is_news = outcome.result == UPDATED or not args.due
+        if outcome.result == FAILED:
+            print_progress(f"kvmha: {outcome.guest}: {outcome.message}")
+        elif is_news:
+            report.step(f"{outcome.guest}: {outcome.message}")
+        if outcome.obstacle and is_news:
+            print_progress(f"kvmha: {outcome.guest}: cannot be started here: {outcome.obstacle}")
+
+    return pull_task.run_pull(host, work, print_outcome, is_due=args.due, is_dry_run=args.dry_run)
 
 
 def _copy_home(args: argparse.Namespace, host: Host, report: ChangeReport) -> int | None:

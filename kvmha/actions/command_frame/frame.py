@@ -33,7 +33,7 @@ from kvmha.policy.secret_names import hide_logins
 from kvmha.remedy import with_remedy
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from kvmha.host import Host
     from kvmha.policy.unfinished_work import UnfinishedWork
@@ -318,3 +318,40 @@ def record_task(
     with operation._run_task(may_be_unknown=True):
         operation._write_task()
         yield operation
+
+
+class Repairs:
+    """What a timer has changed in this run."""
+
+    def __init__(self, say: progress.Say) -> None:
+        self._say = say
+        self.subjects: list[str] = []
+        self.has_failed = False
+
+    def saying(self, subject: str) -> Callable[[str], None]:
+        """Return the ``say`` for a step that speaks only of what it has changed; the task then names the subject."""
+
+        def say(line: str) -> None:
+            if subject not in self.subjects:
+                self.subjects.append(subject)
+            self._say(line)
+
+        return say
+
+
+@contextlib.contextmanager
+def record_repairs(host: Host, verb: str, say: progress.Say) -> Iterator[Repairs]:
+    """Write the task of a timer after its run, and only if it has changed something.
+
+    So an idle run touches no file, and no repair waits for /var.
+    """
+    repairs = Repairs(say)
+    started_at = host.wall_clock()
+    result = tasks.FAILED
+    try:
+        yield repairs
+        result = tasks.FAILED if repairs.has_failed else tasks.DONE
+    finally:
+        if repairs.subjects:
+            task = _make_task(host, verb, (), ", ".join(repairs.subjects), is_background=True)
+            tasks.write(host, task.replace(started_at=started_at, ended_at=host.wall_clock(), result=result))

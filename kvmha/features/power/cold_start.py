@@ -79,6 +79,11 @@ class StartResult(Record):
     predicted_s: float | None = None
     """In a dry run on a running cluster: from the start of Pacemaker in a cold start until all guests answer."""
 
+    @property
+    def is_complete(self) -> bool:
+        """Whether all nodes that were wanted have joined, and all guests run."""
+        return not (self.missing or self.stopped or self.refused)
+
 
 class ColdStart:
     """One run of the command. Methods raise UserError and CommandError."""

@@ -92,7 +92,9 @@ class ResourceStops:
 
 def list_own(status: ClusterStatus | None, here: str) -> set[str]:
     """Return the resources that are active on this node."""
-    return {resource.name for resource in (status.resources if status else ()) if here in resource.nodes}
+    if status is None:
+        return set()
+    return {resource.name for resource in status.resources if here in resource.nodes}
 
 
 def is_active(host: Host, unit: str) -> bool:

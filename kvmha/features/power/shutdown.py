@@ -12,6 +12,7 @@ import math
 from functools import partial
 from typing import TYPE_CHECKING
 
+from kvmha.actions.command_frame.frame import record_task
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.cluster_source import read_applied_description
 from kvmha.errors import UserError
@@ -75,6 +76,16 @@ class ShutdownPlan(Record):
     """How long that UPS lasts after its warning."""
     notes: tuple[str, ...] = ()
     request: ShutdownRequest
+
+
+def shut_down(host: Host, approve: Callable[[ShutdownPlan], None], *, is_ups: bool, is_dry_run: bool) -> ShutdownPlan:
+    """Plan the shutdown, and begin it unless ``approve`` raises an error. Raises UserError, CommandError."""
+    with record_task(host, "cluster shutdown", details="--ups" if is_ups else "", is_dry_run=is_dry_run):
+        plan = plan_shutdown(host, ShutdownRequest(is_ups=is_ups))
+        approve(plan)
+        if not is_dry_run:
+            start_shutdown(host, plan)
+    return plan
 
 
 def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> ShutdownPlan:

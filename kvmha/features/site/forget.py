@@ -7,18 +7,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError
 from kvmha.features.site import pull, pull_disks, replica_files
 from kvmha.features.site.link import link_to_home, refuse_alive
 from kvmha.host import CommandError
 from kvmha.policy import site_switch
+from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site import REPLICA, TAKEN, Replica
 from kvmha.policy.site_messages import GUESTS
 from kvmha.remedy import about, advise
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from kvmha.features.site.standby import Standby
     from kvmha.policy.site import SiteState
+
+VERB = "site forget"
 
 
 def check_forget(standby: Standby, guest: str) -> Replica:
@@ -32,11 +38,15 @@ def check_forget(standby: Standby, guest: str) -> Replica:
     return replica
 
 
-def forget_replica(standby: Standby, guest: str) -> None:
-    """Delete the disks and the record of a replica that the caller holds; its backups stay.
+def forget_replica(standby: Standby, guest: str, *, is_dry_run: bool) -> None:
+    """Delete the disks and the record of a replica; its backups stay. Raises UserError, CommandError."""
+    with operate(standby.host, VERB, is_dry_run=is_dry_run) as operation, standby.hold(guest, CHANGE):
+        if operation.proceed(by_transaction=True):
+            _delete_replica(standby, guest)
+            standby.report(f"{guest}: its site replica is deleted; its backups stay in {standby.backup.repository}")
 
-    Raises UserError, CommandError.
-    """
+
+def _delete_replica(standby: Standby, guest: str) -> None:
     replica = check_forget(standby, guest)
     unused = (*replica.old_disks, *replica.disks.values())
     replica = standby.update(guest, backup="", at=0.0, next_backup="", disks={}, old_disks=unused)
@@ -47,7 +57,19 @@ def forget_replica(standby: Standby, guest: str) -> None:
     pull.log(guest, "its site replica is deleted by kvmha site forget")
 
 
-def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
+def keep_guest(
+    standby: Standby, guest: str, confirm: Callable[[str], None], *, is_lost: bool, is_dry_run: bool
+) -> None:
+    """Make a guest an ordinary one of this site; ``confirm`` asks a person. Raises UserError, CommandError."""
+    with operate(standby.host, VERB, is_dry_run=is_dry_run) as operation, standby.hold(guest, CONTROL):
+        replica = _check_stay(standby, guest, is_lost=is_lost)
+        if is_lost:
+            confirm(f"After this, {guest} cannot go back to {standby.settings.of or ''} with kvmha site back.")
+        if operation.proceed(by_transaction=True):
+            _let_stay(standby, replica, is_lost=is_lost)
+
+
+def _check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
     """Return a guest's record if it may stay: its home has removed it, or is lost. Raises UserError, CommandError."""
     replica = standby.find(guest)
     link = link_to_home(standby)
@@ -78,8 +100,7 @@ def check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
     return replica
 
 
-def let_stay(standby: Standby, replica: Replica, *, is_lost: bool) -> None:
-    """Make a guest that the caller holds an ordinary one. Raises UserError, CommandError."""
+def _let_stay(standby: Standby, replica: Replica, *, is_lost: bool) -> None:
     guest = replica.guest
     now = standby.host.wall_clock()
     record = Replica(guest=guest, uuid=replica.uuid, state=TAKEN, turn=replica.turn, at=now, is_after_loss=is_lost)
@@ -92,8 +113,12 @@ def let_stay(standby: Standby, replica: Replica, *, is_lost: bool) -> None:
     pull.log(guest, f"stays at {standby.name} for good, by kvmha site forget")
 
 
-def forget_moved(standby: Standby, guest: str) -> None:
+def forget_moved(standby: Standby, guest: str, *, is_dry_run: bool) -> None:
     """Remove the record of a guest that has stayed, and was removed since. Raises UserError, CommandError."""
-    standby.change_state(
-        lambda state: state.replace(moved={name: each for name, each in state.moved.items() if name != guest})
-    )
+
+    def change(state: SiteState) -> SiteState:
+        return state.replace(moved={name: each for name, each in state.moved.items() if name != guest})
+
+    with operate(standby.host, VERB, is_dry_run=is_dry_run) as operation:
+        if operation.proceed(by_transaction=True):
+            standby.change_state(change)

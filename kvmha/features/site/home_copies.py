@@ -83,9 +83,11 @@ def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[Ho
             with cluster.hold("site pull", name, READ, is_background=True):
                 result, message = _copy(cluster, name_guest(guest), backups, is_real=is_real)
         except HeldError as error:
-            result, message = LEFT, str(error)
+            result = LEFT
+            message = str(error)
         except FAILURES as error:
-            result, message = FAILED, str(error)
+            result = FAILED
+            message = str(error)
         yield PullOutcome(guest=name, result=result, message=message.removeprefix(f"{name}: "))
 
 

@@ -321,10 +321,8 @@ class Puller:
 
     def check_sent(self, replica: Replica, backup: Backup, files: Mapping[str, bytes]) -> None:
         """Make the checks of a pull for a backup that the other site sends; its repository is not asked."""
-        self.guests, self._read = (
-            {backup.guest: [backup]},
-            {(backup.id, backup.guest): parse_stored_guest(backup, files)},
-        )
+        self._read = {(backup.id, backup.guest): parse_stored_guest(backup, files)}
+        self.guests = {backup.guest: [backup]}
         self.check(replica, backup)
 
     def write_received(self, guest: str, old: Backup, received: Received) -> Replica:

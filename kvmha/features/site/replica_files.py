@@ -43,7 +43,8 @@ def keep(standby: Standby, backup: Backup, files: Mapping[str, bytes], *, is_spr
     with contextlib.suppress(*FAILURES):
         nodes = _Nodes(standby)
         packed = _pack(backup, files)
-        for node in nodes.online if is_spread else nodes.online[:1]:
+        keepers = nodes.online if is_spread else nodes.online[:1]
+        for node in keepers:
             with contextlib.suppress(*FAILURES):
                 nodes.write(node, backup.id, packed)
 
