@@ -7,11 +7,15 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import Any, TypeVar
+    from typing import Any, Generic, TypeVar
 
     from typing_extensions import Self, dataclass_transform
 
     T = TypeVar("T")
+
+    class FieldOf(Any, Generic[T]):  # type: ignore[misc]
+        """The type of ``**changes`` that go to ``replace`` of a record T: tests/mypy_plugin.py checks each call."""
+
 else:
 
     def dataclass_transform(**_options):

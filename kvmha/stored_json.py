@@ -1,6 +1,7 @@
 """Records from the JSON that kvmha has stored, or that another node has sent: the reverse of ``record.plain``.
 
-A later kvmha may have written more fields, which are ignored; an earlier one fewer, which get their defaults.
+A later kvmha may have written more fields, which are ignored; an earlier one fewer, which get their defaults. A state
+is any string, whatever its ``Literal`` lists: one of a later kvmha is kept, and written back as it came.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ def _decoders(record_class: type[Record]) -> list[tuple[str, str, Decoder]]:
 
 def _make_decoder(annotation: ast.expr, names: Mapping[str, Any], subject: str) -> Decoder:
     """Return the decoder for a type; ``names`` are those of its module, where the classes of records are found."""
-    name = ast.unparse(annotation)
+    name = "str" if _is_state(annotation, names) else ast.unparse(annotation)
 
     def refuse(value: object) -> NoReturn:
         raise WrongJson(f"{subject}: expected {name}, not {value!r:.40}")
@@ -77,7 +78,6 @@ def _make_decoder(annotation: ast.expr, names: Mapping[str, Any], subject: str) 
     if name in SIMPLE_TYPES:
         return lambda value: value if isinstance(value, SIMPLE_TYPES[name]) else refuse(value)
     if not isinstance(annotation, ast.Subscript):
-        # A KeyError here is a record that its module imports for the type checker alone.
         return lambda value: from_plain(names[name], value)
     parts = annotation.slice.elts if isinstance(annotation.slice, ast.Tuple) else [annotation.slice]
     inner = [_make_decoder(part, names, subject) for part in parts if not isinstance(part, ast.Constant)]
@@ -91,6 +91,18 @@ def _make_decoder(annotation: ast.expr, names: Mapping[str, Any], subject: str) 
         return tuple(decode(item) for decode, item in zip(itertools.cycle(inner), value))
 
     return decode_mapping if name.startswith(("dict[", "Mapping[")) else decode_tuple
+
+
+def _is_state(annotation: ast.expr, names: Mapping[str, Any]) -> bool:
+    """Tell whether a type is a ``Literal`` or a name for one. Most such names exist for the type checker alone.
+
+    So a module must import the records in its fields at run time; tests/unit/test_stored_json.py holds that.
+    """
+    if isinstance(annotation, ast.Subscript):
+        return ast.unparse(annotation.value) == "Literal"
+    if not isinstance(annotation, ast.Name) or annotation.id in SIMPLE_TYPES:
+        return False
+    return not isinstance(names.get(annotation.id), type)
 
 
 def _make_union_decoder(annotation: ast.BinOp, names: Mapping[str, Any], subject: str) -> Decoder:

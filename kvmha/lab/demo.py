@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.host import Host
 from kvmha.lab.cluster_setup import FLOATING_IP
@@ -35,7 +35,7 @@ SETTLE_S = 2.0
 """Seconds of steady answers on both sides of an event, so that a gap has two ends."""
 
 
-PHASES = {
+PHASES: dict[str, Any] = {
     timeline.FAULT: "power cut",
     timeline.LOST: "lost",
     timeline.FENCING_ASKED: "fencing asked",

@@ -12,6 +12,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
+    from kvmha.policy.cluster_snapshot import ResourceRole
+
 # The words that ocf_is_true knows (resource-agents, ocf-shellfuncs), whatever their case, and their opposites. A word
 # that is neither is an error here, where the shell reads it as "no".
 _TRUE = ("1", "yes", "true", "on", "y", "t", "ja")
@@ -89,7 +91,7 @@ class Action(Record):
     timeout: int
     interval: int | None = None
     depth: int | None = None
-    role: str = ""
+    role: ResourceRole = ""
 
 
 def parse_params(table: tuple[Param, ...], texts: dict[str, str]) -> tuple[dict[str, Any], list[str]]:

@@ -15,9 +15,10 @@ from kvmha.stored_json import from_plain
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from typing import TypeVar
+    from typing import Final, Literal, TypeVar
 
     R = TypeVar("R", bound=Record)
+    ProofState = Literal["answers", "booted", "unknown", "failed"]
 
 BLOCK = "kvmha-backups"
 """The block of the cluster's properties that has the records: one for each guest, which any node replaces alone."""
@@ -39,10 +40,10 @@ SAID_LIMIT = 160
 
 # What a proof found: the guest's service or agent answered; it started and no more can be seen; nothing either way;
 # it did not start.
-ANSWERS = "answers"
-BOOTED = "booted"
-UNKNOWN = "unknown"
-FAILED = "failed"
+ANSWERS: Final = "answers"
+BOOTED: Final = "booted"
+UNKNOWN: Final = "unknown"
+FAILED: Final = "failed"
 
 
 class BackupRecord(Record):
@@ -69,7 +70,7 @@ class ProofRecord(Record):
     at: float
     id: str
     """restic's id of the backup."""
-    state: str
+    state: ProofState
     seconds: float = 0.0
     """How long it took until it answered."""
     said: str = ""

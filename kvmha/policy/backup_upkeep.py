@@ -6,7 +6,7 @@ nothing from a repository that is damaged.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.policy import backup_plan, backup_records
 from kvmha.policy.backup_plan import DAY_S
@@ -132,7 +132,8 @@ def list_due_tasks(known: ClusterBackups, *, now: float, utc_offset_s: int = 0) 
 def _without_future(done: UpkeepRecord, now: float) -> UpkeepRecord:
     """Return the record without times in the future, which are those of a clock that was wrong."""
     names = (COPY, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE, "first_at")
-    return done.replace(**{name: 0.0 for name in names if not backup_records.is_past(getattr(done, name), now)})
+    cleared: dict[str, Any] = {name: 0.0 for name in names if not backup_records.is_past(getattr(done, name), now)}
+    return done.replace(**cleared)
 
 
 def _last_stored_at(known: ClusterBackups, now: float) -> float:

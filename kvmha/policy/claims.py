@@ -5,21 +5,27 @@ from __future__ import annotations
 from kvmha.policy.formats import format_duration
 from kvmha.record import Record
 
-CHANGE = "change"
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Final, Literal
+
+    ClaimKind = Literal["change", "read", "control", "migrate", "drain", "stop"]
+
+CHANGE: Final = "change"
 """It writes, replaces or removes disks, or makes, renames or removes the guest. It shares the guest with nothing."""
 
-READ = "read"
+READ: Final = "read"
 """It copies disks as they are at one moment, and gives up if the guest starts, stops or moves under it. So it keeps
 only a change away."""
 
-CONTROL = "control"
+CONTROL: Final = "control"
 """It starts, restarts or pauses the guest, or stores new settings in one transaction."""
 
 # As CONTROL. A drain also excludes all other migrations: its standby would restart a guest on its way to the node.
-MIGRATE = "migrate"
-DRAIN = "drain"
+MIGRATE: Final = "migrate"
+DRAIN: Final = "drain"
 
-STOP = "stop"
+STOP: Final = "stop"
 """It is never refused: each command has to survive a stop, as the cluster may make one at any time."""
 
 
@@ -27,7 +33,7 @@ class Claim(Record):
     """A command's claim on guests, which need not exist."""
 
     guests: tuple[str, ...]
-    kind: str
+    kind: ClaimKind
     verb: str
     user: str
     node: str

@@ -6,7 +6,7 @@ Invariant: None is "not known", and decisions take it for the worse case; what t
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
@@ -24,23 +24,34 @@ if TYPE_CHECKING:
     from kvmha.policy.quorum import QuorumSettings
     from kvmha.policy.timing import Totem
 
+ResourceRole = Literal["", "Stopped", "Started", "Unpromoted", "Promoted"]
+"""Pacemaker's roles by their names of today; empty where none is given."""
+
+PendingAction = Literal["", "Starting", "Stopping", "Migrating", "Promoting", "Demoting", "Monitoring"]
+"""What crm_mon shows as under way; empty for nothing."""
+
+ShownRole = Literal[ResourceRole, PendingAction, "Master", "Slave"]
+"""A role as crm_mon prints it, or a target-role as it was typed: an older name stays as it is."""
+
 UNCOUNTED = 1_000_000_000
 """What a node offers of a utilization attribute that somebody writes into resources and nobody counts: enough for all.
 
 Where placement-strategy counts, Pacemaker starts nothing that takes what no node offers.
 """
 
-GUEST = "guest"
-ADDRESS = "address"
-REPLICA = "replica"
 # What a resource is: a KVM guest, a floating IP, a side of a DRBD resource, the right to write it, a fence device.
-PRIMARY = "primary"
-FENCING = "fencing"
-OTHER = "other"
+ResourceKind = Literal["guest", "address", "replica", "primary", "fencing", "other"]
+GUEST: Final = "guest"
+ADDRESS: Final = "address"
+REPLICA: Final = "replica"
+PRIMARY: Final = "primary"
+FENCING: Final = "fencing"
+OTHER: Final = "other"
 
 # Kinds of nodes: one that runs corosync and votes, and one with Pacemaker Remote alone (a host or a guest).
-MEMBER = "member"
-REMOTE = "remote"
+NodeKind = Literal["member", "remote"]
+MEMBER: Final = "member"
+REMOTE: Final = "remote"
 
 
 class NodeFenceDevice(Record):
@@ -77,7 +88,7 @@ class Node(Record):
     """A node as the cluster sees it. Sizes are MiB."""
 
     name: str
-    kind: str = MEMBER
+    kind: NodeKind = MEMBER
     is_online: bool = True
     is_unclean: bool = False
     """The cluster does not know what runs there; it counts as running all that it ran, until it is fenced."""
@@ -123,7 +134,7 @@ class Resource(Record):
 
     name: str
     agent: str
-    kind: str = OTHER
+    kind: ResourceKind = OTHER
     nodes: tuple[str, ...] = ()
     """Where it is active; more than one node is a fault, except for a clone."""
     promoted: tuple[str, ...] = ()
@@ -136,7 +147,7 @@ class Resource(Record):
     has_failed_migration: bool = False
     """Until that is cleared, the cluster has it on the target too."""
     is_orphaned: bool = False
-    pending: str = ""
+    pending: PendingAction = ""
     clone_max: int | None = None
     """How many instances a clone has at most; None for one on each node."""
     requires: tuple[str, ...] = ()
@@ -147,7 +158,7 @@ class Resource(Record):
     """The ticket that it needs and that is not granted to this cluster."""
     is_kept_unpromoted: bool = False
     """Its target-role, or a ticket that is not here, keeps all instances from being promoted."""
-    target_role: str = "Started"
+    target_role: ShownRole = "Started"
     is_at_other_site: bool = False
     """It is kept stopped because it has left for another site."""
     priority: int = 0
@@ -196,7 +207,7 @@ class LocationScore(Record):
     resource: str
     node: str
     score: int
-    role: str = ""
+    role: ResourceRole = ""
     disk: str = ""
     """The DRBD resource whose promotion score it follows, if it does."""
 
@@ -208,8 +219,8 @@ class ColocationScore(Record):
     resource: str
     with_resource: str
     score: int
-    role: str = ""
-    with_role: str = ""
+    role: ResourceRole = ""
+    with_role: ResourceRole = ""
 
 
 class ReplicaScore(Record):

@@ -14,20 +14,23 @@ from kvmha.policy.replica import CONNECTED, DISKLESS, IN_STEP, PRIMARY, UP_TO_DA
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from typing import Final, Literal
 
     from kvmha.policy.peer_data import NodeView
-    from kvmha.policy.replica import Peer, Replica
+    from kvmha.policy.replica import DiskState, Peer, Replica
+
+    MigrationSide = Literal["source", "target"]
 
 PROMOTION_WAIT_S = 90.0
 """Seconds that both nodes of a migration wait for the target to be promoted, before the permission is revoked; and that
 two replicas which lost each other during a migration may take to reconnect."""
 
-NOT_STALE = {UP_TO_DATE, DISKLESS}
+NOT_STALE: set[DiskState] = {UP_TO_DATE, DISKLESS}
 """Disks that hold nothing old; a guest whose own disk has failed lives on that of the peer."""
 
 # The two nodes of a migration.
-SOURCE = "source"
-TARGET = "target"
+SOURCE: Final = "source"
+TARGET: Final = "target"
 
 
 def why_not_allow(replica: Replica, target: Peer | None, nodes: tuple[NodeView, ...] | None) -> str | None:
@@ -111,7 +114,7 @@ def peer_for_node(replica: Replica, node: str, cluster_name: Callable[[str], str
     return None
 
 
-def can_revoke(replica: Replica, side: str, *, age: float, now: bool = False) -> bool:
+def can_revoke(replica: Replica, side: MigrationSide, *, age: float, now: bool = False) -> bool:
     """Tell whether a permission of ``age`` seconds can be revoked: no migration uses it, or will soon.
 
     ``now`` says that this side's part in the move has ended. Until then the target may be about to be promoted, while

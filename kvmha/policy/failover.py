@@ -7,7 +7,7 @@ nothing and fences nobody; and fencing is never advised for the last healthy nod
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy import fencing_levels, quorum
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
@@ -22,9 +22,10 @@ if TYPE_CHECKING:
 RACE_MARGIN_S = 1.0
 """Two fencings that are nearer to each other than this may both go through: about as long as one call takes."""
 
-ERROR = "error"
-WARNING = "warning"
-NOTE = "note"
+Severity = Literal["error", "warning", "note"]
+ERROR: Final = "error"
+WARNING: Final = "warning"
+NOTE: Final = "note"
 
 UP_TO_DATE_SCORE = 1000
 """The least promotion score of a replica that is up to date (policy/promotion: Scores.alone)."""
@@ -66,7 +67,7 @@ class Caution(Record):
     """A warning or a note about a prediction; ``code`` is for programs."""
 
     code: str
-    severity: str
+    severity: Severity
     subject: str
     said: str
 
@@ -290,7 +291,7 @@ def _quorum_warnings(
         message = "no corosync.conf is known: one vote for each node is assumed, and two_node for a pair"
         warnings.append(Caution(code="votes-assumed", severity=NOTE, subject="quorum", said=message))
     for message in judgement.warnings:
-        severity = WARNING if is_race else ERROR
+        severity: Severity = WARNING if is_race else ERROR
         warnings.append(Caution(code="quorum", severity=severity, subject="quorum", said=message))
     if snapshot.quorum_policy == "ignore" and any(not verdict.part.is_quorate for verdict in judgement.parts):
         message = "no-quorum-policy=ignore: a part without quorum starts guests that may run elsewhere"

@@ -5,7 +5,7 @@ All times are on one clock, that of the machine that observes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.record import Record
 
@@ -15,22 +15,40 @@ if TYPE_CHECKING:
 
     Stalls = Sequence[tuple[float, float]]
 
-FAULT = "fault"
-LOST = "lost"
-DECIDED = "decided"
-FENCING_ASKED = "fencing asked"
-FENCED = "fenced"
-STORAGE_READY = "storage ready"
-START_ASKED = "start asked"
-PROCESS_UP = "process up"
-DOMAIN_RUNS = "domain runs"
-AGENT_DONE = "agent done"
-STARTED = "started"
-GUEST_AGENT = "guest agent"
-ANSWERS = "answers"
-NODE_BACK = "node back"
-UNDONE = "undone"
-PHASE_ORDER = (
+
+FailoverPhase = Literal[
+    "fault",
+    "lost",
+    "decided",
+    "fencing asked",
+    "fenced",
+    "storage ready",
+    "start asked",
+    "process up",
+    "domain runs",
+    "agent done",
+    "started",
+    "guest agent",
+    "answers",
+    "node back",
+    "undone",
+]
+FAULT: Final = "fault"
+LOST: Final = "lost"
+DECIDED: Final = "decided"
+FENCING_ASKED: Final = "fencing asked"
+FENCED: Final = "fenced"
+STORAGE_READY: Final = "storage ready"
+START_ASKED: Final = "start asked"
+PROCESS_UP: Final = "process up"
+DOMAIN_RUNS: Final = "domain runs"
+AGENT_DONE: Final = "agent done"
+STARTED: Final = "started"
+GUEST_AGENT: Final = "guest agent"
+ANSWERS: Final = "answers"
+NODE_BACK: Final = "node back"
+UNDONE: Final = "undone"
+PHASE_ORDER: tuple[FailoverPhase, ...] = (
     FAULT,
     LOST,
     DECIDED,
@@ -70,7 +88,7 @@ SOURCES = {
 MIN_OUTAGE_S = 1.0
 """A silence of a client that is shorter than this is not an outage, but a move, or a lost packet."""
 
-EVENT_PHASES = {
+EVENT_PHASES: dict[str, FailoverPhase] = {
     "lost": LOST,
     "decided": DECIDED,
     "fencing asked": FENCING_ASKED,
@@ -81,7 +99,7 @@ EVENT_PHASES = {
 }
 """By the kind of an event, as tools/systemd/cluster_log.py has it, its phase."""
 
-RESOURCE_PHASES = (START_ASKED, STARTED, AGENT_DONE)
+RESOURCE_PHASES: tuple[FailoverPhase, ...] = (START_ASKED, STARTED, AGENT_DONE)
 """Phases of a guest or an address; all others are the node's."""
 
 
@@ -89,7 +107,7 @@ class Moment(Record):
     """Something that happened; ``at`` is in seconds from the fault."""
 
     at: float
-    phase: str
+    phase: FailoverPhase
     subject: str
     node: str = ""
 
@@ -160,7 +178,7 @@ def _moments_of_nodes(observations: Observations, wanted: set[str]) -> Iterator[
     # A guest's storage is ready with the last of its disks.
     by_time = sorted(observations.promoted.items(), key=lambda item: item[1])
     promoted = {(observations.disks.get(disk, disk), node): at for (disk, node), at in by_time}
-    kinds = (
+    kinds: tuple[tuple[FailoverPhase, Mapping[tuple[str, str], float]], ...] = (
         (STORAGE_READY, promoted),
         (PROCESS_UP, observations.processes),
         (DOMAIN_RUNS, observations.running),
@@ -181,11 +199,12 @@ def _moments_of_clients(observations: Observations, wanted: set[str]) -> Iterato
 
 def _final_moments(observations: Observations) -> Iterator[Moment]:
     """Yield the ends; what the history of fencing tells counts only where no journal told it."""
-    for phase, at in (
-        (FENCED, observations.fenced_at),
-        (NODE_BACK, observations.back_at),
-        (UNDONE, observations.undone_at),
-    ):
+    times: dict[FailoverPhase, float | None] = {
+        FENCED: observations.fenced_at,
+        NODE_BACK: observations.back_at,
+        UNDONE: observations.undone_at,
+    }
+    for phase, at in times.items():
         if at is not None and observations.struck_at <= at <= observations.until:
             yield Moment(at=at - observations.struck_at, phase=phase, subject=observations.node)
 

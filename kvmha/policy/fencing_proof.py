@@ -17,7 +17,9 @@ from kvmha.remedy import advise, with_remedy
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
-    from typing import Any
+    from typing import Any, Final, Literal
+
+    TrialState = Literal["on", "off", "answers", "failed"]
 
 ATTRIBUTE = "kvmha-fence-proof"
 """The permanent attribute in which each node keeps what came of its own trials, so that every node knows of all."""
@@ -37,10 +39,10 @@ TIMES_KEPT = 9
 SAID_LIMIT = 240
 
 # What a trial found: the target's power, that the device answers without telling that, or nothing that would serve.
-ON = "on"
-OFF = "off"
-ANSWERS = "answers"
-FAILED = "failed"
+ON: Final = "on"
+OFF: Final = "off"
+ANSWERS: Final = "answers"
+FAILED: Final = "failed"
 
 
 class FencePath(Record):
@@ -67,7 +69,7 @@ class FenceTrial(Record):
     node: str
     at: float
     """Seconds since the epoch."""
-    state: str
+    state: TrialState
     seconds: tuple[float, ...] = ()
     """What each call took that was answered, the latest last."""
     start_s: float | None = None

@@ -309,7 +309,8 @@ def connect_cards(machine: Machine, networks: Mapping[str, str]) -> Machine:
             changed.append(f"{card.key}: on {bridge} without {lost}, was on {old}")
         elif bridge != old:
             changed.append(f"{card.key}: on {bridge}, was on {old or 'no bridge'}")
-        cards.append(card.replace(network=bridge).replace(**({"vlan": 0, "trunks": ()} if is_untagged else {})))
+        moved = card.replace(network=bridge)
+        cards.append(moved.replace(vlan=0, trunks=()) if is_untagged else moved)
     return machine.replace(cards=tuple(cards)).with_notes(left_out=left_out, changed=changed)
 
 

@@ -4,6 +4,43 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Literal
+
+    # The words of libvirt's status files (see tools/libvirt/states.py). A parser keeps any other word too.
+    DomainState = Literal["nostate", "running", "blocked", "paused", "shutdown", "shutoff", "crashed", "pmsuspended"]
+    StateReason = Literal[
+        "",
+        "unknown",
+        "booted",
+        "migrated",
+        "restored",
+        "from snapshot",
+        "unpaused",
+        "migration canceled",
+        "save canceled",
+        "wakeup",
+        "crashed",
+        "post-copy",
+        "post-copy failed",
+        "user",
+        "migration",
+        "save",
+        "dump",
+        "ioerror",
+        "watchdog",
+        "shutdown",
+        "snapshot",
+        "panicked",
+        "starting up",
+        "api error",
+        "destroyed",
+        "saved",
+        "failed",
+        "daemon",
+    ]
+
 NO_ROOM_MARK = "kvmha-pool:paused"
 """In the metadata of a guest that is paused for a thin ``pool``, with the ``free`` blocks of its tight ``part``."""
 
@@ -38,7 +75,7 @@ class GuestIdentity(Record):
 class GuestState(Record):
     """A domain's state and the reason for it, in libvirt's own words (``virsh domstate --reason``)."""
 
-    state: str
-    reason: str = ""
+    state: DomainState
+    reason: StateReason = ""
     pid: int = 0
     """The QEMU process, 0 if there is none or it is not known."""

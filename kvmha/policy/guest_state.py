@@ -9,19 +9,28 @@ from __future__ import annotations
 from kvmha.policy.guest import GuestState
 from kvmha.record import Record
 
-RUNNING = "running"
-DEGRADED = "degraded"
-FAILED = "failed"
-STOPPED = "stopped"
-VERDICTS = (RUNNING, DEGRADED, FAILED, STOPPED)
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any, Final, Literal
 
-RESUME = "resume"
+    from kvmha.policy.guest import DomainState, StateReason
+
+    StateVerdict = Literal["running", "degraded", "failed", "stopped"]
+    StateSetting = Literal["on_paused", "on_ioerror", "on_pmsuspended", "on_crashed"]
+
+RUNNING: Final = "running"
+DEGRADED: Final = "degraded"
+FAILED: Final = "failed"
+STOPPED: Final = "stopped"
+VERDICTS: tuple[StateVerdict, ...] = (RUNNING, DEGRADED, FAILED, STOPPED)
+
+RESUME: Final = "resume"
 """What on_ioerror may be beside a verdict: let it go on once; until that has been tried, it counts as failed."""
 
-AWAKE = ("running", "blocked")
+AWAKE: tuple[DomainState, ...] = ("running", "blocked")
 """States in which a guest can be expected to answer."""
 
-IO_ERROR = ("paused", "ioerror")
+IO_ERROR: tuple[DomainState, StateReason] = ("paused", "ioerror")
 """State and reason of a guest that QEMU has paused for an error of a disk."""
 
 PAUSED_BY_IO_ERROR = "paused by an I/O error"
@@ -58,17 +67,17 @@ Unlike a parameter's, their change restarts nothing, whatever the agent's versio
 class GuestVerdict(Record):
     """One of VERDICTS, and the reason as a sentence."""
 
-    verdict: str
+    verdict: StateVerdict
     reason: str = ""
 
 
 class StateSettings(Record):
     """How an operator wants the states judged on which operators differ: running, degraded or failed."""
 
-    on_paused: str = DEGRADED
-    on_ioerror: str = FAILED
-    on_pmsuspended: str = DEGRADED
-    on_crashed: str = FAILED
+    on_paused: StateVerdict = DEGRADED
+    on_ioerror: StateVerdict | Literal["resume"] = FAILED
+    on_pmsuspended: StateVerdict = DEGRADED
+    on_crashed: StateVerdict = FAILED
 
 
 DEFAULTS = StateSettings()
@@ -76,7 +85,7 @@ DEFAULTS = StateSettings()
 # The words are those of libvirt's virDomainState and its reasons (include/libvirt/libvirt-domain.h), as its status
 # files spell them (src/conf/domain_conf.c; virsh has others). An empty reason stands for every reason that has no row
 # of its own. A verdict that is none of VERDICTS names the setting that decides.
-_TABLE = {
+_TABLE: dict[tuple[DomainState, StateReason], tuple[StateVerdict | StateSetting, str]] = {
     ("running", ""): (RUNNING, ""),
     ("running", "crashed"): (DEGRADED, "running on after its kernel panicked"),
     # The memory that has not come yet is on the other side, which cannot be reached: whatever touches it hangs.
@@ -103,7 +112,7 @@ _TABLE = {
 # Pauses that one operation of libvirt's makes and ends. Seen with libvirt 9.0: a target whose source was cut off waits
 # 30 s, then libvirt ends it; a source whose daemon was killed while it waited for the target's word stands still for
 # good, and its status file names no operation any more.
-_OPERATIONS = {
+_OPERATIONS: dict[StateReason, str] = {
     "migration": "a migration",
     "post-copy": "a post-copy migration",
     "save": "a save of its memory",
@@ -130,10 +139,9 @@ def judge_state(seen: GuestState, settings: StateSettings = DEFAULTS, operation:
     row = _TABLE.get((seen.state, seen.reason)) or _TABLE.get((seen.state, ""))
     if row is None:
         return GuestVerdict(verdict=FAILED, reason=f"in the unknown state {seen.state!r}")
-    verdict, reason = row
-    if verdict not in VERDICTS:
-        chosen = getattr(settings, verdict)
-        verdict = FAILED if chosen == RESUME else chosen
+    ruling, reason = row
+    chosen: Any = ruling if ruling in VERDICTS else getattr(settings, ruling)
+    verdict: StateVerdict = FAILED if chosen == RESUME else chosen
     if verdict == STOPPED and seen.pid:
         return GuestVerdict(verdict=FAILED, reason=f"shut off, but its QEMU process {seen.pid} is there")
     return GuestVerdict(verdict=verdict, reason="" if verdict == RUNNING else reason)

@@ -6,7 +6,7 @@ strip or a watchdog "succeeds" whatever the node does; so a real fencing counts 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy import fencing_levels, level_tests
 from kvmha.policy.fencing_levels import ISOLATES, RESETS
@@ -22,14 +22,16 @@ if TYPE_CHECKING:
     from kvmha.policy.level_tests import LevelTest
 
 # How a level is proven: by kvmha fence prove --power-cycle, by that drill, or by the cluster's own fencing.
-POWER_CYCLE = "power-cycle"
-SELF_FENCING = "self-fencing"
-REAL_FENCING = "fencing"
+ProofMethod = Literal["power-cycle", "self-fencing", "fencing"]
+POWER_CYCLE: Final = "power-cycle"
+SELF_FENCING: Final = "self-fencing"
+REAL_FENCING: Final = "fencing"
 
-PROVEN = "proven"
-FAILED = "failed"
-UNFINISHED = "unfinished"
-UNTESTED = "untested"
+LevelProofState = Literal["proven", "failed", "unfinished", "untested"]
+PROVEN: Final = "proven"
+FAILED: Final = "failed"
+UNFINISHED: Final = "unfinished"
+UNTESTED: Final = "untested"
 
 
 class LevelProof(Record):
@@ -39,8 +41,8 @@ class LevelProof(Record):
     level: int
     devices: tuple[str, ...]
     """Those that stop the node."""
-    method: str
-    state: str = UNTESTED
+    method: ProofMethod
+    state: LevelProofState = UNTESTED
     at: float | None = None
     """When it came into that state, in seconds since the epoch."""
     said: str = ""
@@ -99,7 +101,7 @@ def describe_failure(proof: LevelProof) -> str:
     return f"level {proof.level} of {proof.target} ({', '.join(proof.devices)}) failed its test: {proof.said}"
 
 
-def _choose_method(level: Level) -> tuple[str, tuple[NodeFenceDevice, ...]]:
+def _choose_method(level: Level) -> tuple[ProofMethod, tuple[NodeFenceDevice, ...]]:
     """Return how a level is proven, and its devices that stop the node; none if it only confirms or permits."""
     if level.switches:
         return POWER_CYCLE, level.switches

@@ -7,7 +7,7 @@ for every level with one of its devices, whatever their options, until that leve
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.fencing_proof import SAID_LIMIT
 from kvmha.record import Record
@@ -24,9 +24,10 @@ ATTRIBUTE = "kvmha-fence-levels"
 VERSION = 1
 
 # The node died and no other; it ran on, another died, or a device failed; the test is under way, or was cut short.
-PASSED = "passed"
-FAILED = "failed"
-BEGUN = "begun"
+LevelTestResult = Literal["passed", "failed", "begun"]
+PASSED: Final = "passed"
+FAILED: Final = "failed"
+BEGUN: Final = "begun"
 
 LONGEST_TEST_S = 600.0
 CLOCKS_APART_S = 2.0
@@ -42,7 +43,7 @@ class LevelTest(Record):
     """By device that was tested, the word for its options that its paths have; empty for a watchdog."""
     at: float
     """When it began, in seconds since the epoch."""
-    result: str = BEGUN
+    result: LevelTestResult = BEGUN
     ended_at: float = 0.0
     said: str = ""
     """Why it failed."""

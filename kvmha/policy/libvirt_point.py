@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import GuestProtection, ProtectionStatus
+    from kvmha.policy.protection.records import Level
     from kvmha.policy.run_state import LibvirtAnswers
 
 POINT = "libvirt"
@@ -25,7 +26,7 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
     if answers.silent:
         cluster = placement.cluster_from_snapshot(snapshot)
         guests = []
-        level = REDUCED
+        level: Level = REDUCED
         for guest in status.guests:
             others = [node.name for node in snapshot.members if guest.nodes and node.name not in guest.nodes]
             spares = [node for node in others if _may_be_chosen(cluster, guest.name, node)]

@@ -9,12 +9,18 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
-WAIT = "wait"
-RAISE = "raise downtime"
-POST_COPY = "post-copy"
-ABORT = "abort"
-LEAVE = "leave"
-ACTS = (WAIT, RAISE, POST_COPY, ABORT, LEAVE)
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Final, Literal
+
+    MigrationAct = Literal["wait", "raise downtime", "post-copy", "abort", "leave"]
+
+WAIT: Final = "wait"
+RAISE: Final = "raise downtime"
+POST_COPY: Final = "post-copy"
+ABORT: Final = "abort"
+LEAVE: Final = "leave"
+ACTS: tuple[MigrationAct, ...] = (WAIT, RAISE, POST_COPY, ABORT, LEAVE)
 """LEAVE: the guest runs on the target already and its time here is up, so that nothing can be done from here."""
 
 LOOK_INTERVAL_S = 0.5
@@ -152,7 +158,7 @@ class Course(Record):
 class MigrationStep(Record):
     """One of ACTS, and why."""
 
-    act: str
+    act: MigrationAct
     reason: str = ""
     downtime_ms: int = 0
 

@@ -12,17 +12,24 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
-LIVE = "live"
-COLD = "cold"
-REFUSED = "refused"
-VERDICTS = (LIVE, COLD, REFUSED)
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Final, Literal
+
+    MigrationVerdict = Literal["live", "cold", "refused"]
+    MigrationEffect = Literal["allows", "depends on the target", "forbids a live move", "rules it out"]
+
+LIVE: Final = "live"
+COLD: Final = "cold"
+REFUSED: Final = "refused"
+VERDICTS: tuple[MigrationVerdict, ...] = (LIVE, COLD, REFUSED)
 """COLD: only with downtime, by a shutdown, a move and a start."""
 
-ALLOWS = "allows"
-DEPENDS = "depends on the target"
-FORBIDS = "forbids a live move"
-RULES_OUT = "rules it out"
-EFFECTS = (ALLOWS, DEPENDS, FORBIDS, RULES_OUT)
+ALLOWS: Final = "allows"
+DEPENDS: Final = "depends on the target"
+FORBIDS: Final = "forbids a live move"
+RULES_OUT: Final = "rules it out"
+EFFECTS: tuple[MigrationEffect, ...] = (ALLOWS, DEPENDS, FORBIDS, RULES_OUT)
 
 
 class GuestDevice(Record):
@@ -38,16 +45,16 @@ class MigrationReason(Record):
     """One finding of a preflight."""
 
     code: str
-    effect: str
+    effect: MigrationEffect
     """One of EFFECTS."""
     said: str
     numbers: dict[str, float] = {}  # noqa: RUF012 (a default that nobody changes: records are frozen)
 
 
-UNKNOWN = (FORBIDS, "is not known to move")
+UNKNOWN: tuple[MigrationEffect, str] = (FORBIDS, "is not known to move")
 
 # The kind of a device, its effect, and a sentence about it.
-DEVICE_EFFECTS = {
+DEVICE_EFFECTS: dict[str, tuple[MigrationEffect, str]] ={
     "disk-shared": (ALLOWS, "is reached over the network by both nodes"),
     "disk-file": (DEPENDS, "must be the same file on the target: a file system that both nodes mount"),
     "disk-block": (DEPENDS, "must be the same device on the target: SAN, iSCSI, or DRBD that is UpToDate there"),

@@ -14,6 +14,8 @@ from kvmha.record import Record
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from kvmha.policy.migration_devices import MigrationEffect
+
 
 class MigrationPath(Record):
     """What is known of it; None for what could not be looked at."""
@@ -105,5 +107,5 @@ def _post_copy_reasons(path: MigrationPath, target: str) -> Iterator[MigrationRe
     yield _reason("post-copy-faults", DEPENDS, message)
 
 
-def _reason(code: str, effect: str, message: str, **numbers: float) -> MigrationReason:
+def _reason(code: str, effect: MigrationEffect, message: str, **numbers: float) -> MigrationReason:
     return MigrationReason(code=code, effect=effect, said=message, numbers=numbers)

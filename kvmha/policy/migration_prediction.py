@@ -17,13 +17,18 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Final, Literal
+
     from kvmha.policy.migration_convergence import MigrationLimits, Schedule
 
-PRECOPY = "plain"
-THROTTLED = "auto-converge"
-POST_COPY = "post-copy"
-NONE = "none"
-MIGRATION_MEANS = (PRECOPY, THROTTLED, POST_COPY, NONE)
+    MigrationMeans = Literal["plain", "auto-converge", "post-copy", "none"]
+    MigrationResult = Literal["moved", "stayed", "lost"]
+
+PRECOPY: Final = "plain"
+THROTTLED: Final = "auto-converge"
+POST_COPY: Final = "post-copy"
+NONE: Final = "none"
+MIGRATION_MEANS: tuple[MigrationMeans, ...] = (PRECOPY, THROTTLED, POST_COPY, NONE)
 """How a move comes to its end; NONE: not at all."""
 
 OVERHEAD_S = 2.0
@@ -44,10 +49,10 @@ TIMED_OUT_SHARE = 0.8
 ONE_CONNECTION_MIB_S = 1000.0
 """About what one connection of QEMU's carries; a faster path is filled by several (migration_connections)."""
 
-MOVED = "moved"
-STAYED = "stayed"
-LOST = "lost"
-RESULTS = (MOVED, STAYED, LOST)
+MOVED: Final = "moved"
+STAYED: Final = "stayed"
+LOST: Final = "lost"
+RESULTS: tuple[MigrationResult, ...] = (MOVED, STAYED, LOST)
 
 
 class PastMigration(Record):
@@ -57,7 +62,7 @@ class PastMigration(Record):
     """When it began, in seconds since 1970."""
     source: str
     target: str
-    result: str
+    result: MigrationResult
     """One of RESULTS."""
     seconds: float
     memory_mib: float
@@ -80,7 +85,7 @@ class PastMigration(Record):
     """As QEMU counts it; None where it is not known."""
     forecast_s: float | None = None
     """What was forecast for it; None where nothing was known of its memory."""
-    means: str = PRECOPY
+    means: MigrationMeans = PRECOPY
     reason: str = ""
     """Why it stayed."""
     throttled_s: float = 0.0

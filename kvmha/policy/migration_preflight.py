@@ -39,6 +39,10 @@ from kvmha.policy.processors import format_features
 from kvmha.policy.vlan_bridges import find_needed
 from kvmha.remedy import advise, with_remedy
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.policy.migration_devices import MigrationEffect, MigrationVerdict
+
 __all__ = [
     "BACKUP",
     "LESS",
@@ -94,7 +98,7 @@ def judge_migration(view: PreflightContext) -> Preflight:
     order = {RULES_OUT: 0, FORBIDS: 1, DEPENDS: 2, ALLOWS: 3}
     reasons.sort(key=lambda reason: (order[reason.effect], reason.code, reason.said))
     effects = {reason.effect for reason in reasons}
-    verdict = REFUSED if RULES_OUT in effects else COLD if FORBIDS in effects else LIVE
+    verdict: MigrationVerdict = REFUSED if RULES_OUT in effects else COLD if FORBIDS in effects else LIVE
     source = view.guest.nodes[0] if len(view.guest.nodes) == 1 else ""
     return Preflight(guest=view.guest.name, source=source, target=view.target, verdict=verdict, reasons=tuple(reasons))
 
@@ -450,7 +454,7 @@ def _make_refusal(code: str, message: str, **numbers: float) -> MigrationReason:
     return _reason(code, RULES_OUT, message, **numbers)
 
 
-def _reason(code: str, effect: str, message: str, **numbers: float) -> MigrationReason:
+def _reason(code: str, effect: MigrationEffect, message: str, **numbers: float) -> MigrationReason:
     return MigrationReason(code=code, effect=effect, said=message, numbers=numbers)
 
 

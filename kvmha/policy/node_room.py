@@ -8,12 +8,16 @@ from kvmha.policy.placement.host_fit import MEMORY, Bins
 from kvmha.policy.protection import BAD, REDUCED, WELL
 from kvmha.record import Record
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.policy.protection.records import Level
+
 
 class NodeRoom(Record):
     """One member of the cluster."""
 
     node: str
-    level: str
+    level: Level
     states: tuple[str, ...]
     """What is unusual about it; nothing for a node that is online."""
     guests: int

@@ -14,22 +14,31 @@ from __future__ import annotations
 from kvmha.policy.replica import DISK_LOST, DISK_OLDER, PRIMARY, STANDALONE, Peer, Replica
 from kvmha.record import Record
 
-# How a peer's data stand to ours: the same; older than ours; newer; both written since; not known; it has none.
-EQUAL = "equal"
-BEHIND = "behind"
-AHEAD = "ahead"
-PARTED = "parted"
-UNSEEN = "unseen"
-CLIENT = "client"
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Final, Literal
 
-STANDINGS = (EQUAL, BEHIND, AHEAD, PARTED, UNSEEN, CLIENT)
-HARMLESS = (EQUAL, BEHIND, CLIENT)
+    from kvmha.policy.replica import DrbdRole
+
+    Standing = Literal["equal", "behind", "ahead", "parted", "unseen", "client"]
+    PeerNotice = Literal["left", "went-on", ""]
+
+# How a peer's data stand to ours: the same; older than ours; newer; both written since; not known; it has none.
+EQUAL: Final = "equal"
+BEHIND: Final = "behind"
+AHEAD: Final = "ahead"
+PARTED: Final = "parted"
+UNSEEN: Final = "unseen"
+CLIENT: Final = "client"
+
+STANDINGS: tuple[Standing, ...] = (EQUAL, BEHIND, AHEAD, PARTED, UNSEEN, CLIENT)
+HARMLESS: tuple[Standing, ...] = (EQUAL, BEHIND, CLIENT)
 """Standings of a peer that holds nothing newer."""
 
 # What a node tells the others through the cluster: its replica was stopped unpromoted, while all sides were connected
 # and current; or it has gone on without a peer, as it does where it is promoted.
-LEFT = "left"
-WENT_ON = "went-on"
+LEFT: Final = "left"
+WENT_ON: Final = "went-on"
 
 SURE_AFTER_S = 10.0
 """Seconds for which a peer that was promoted must be seen alive without its connection, before it counts as one that
@@ -45,7 +54,7 @@ class NodeView(Record):
     """It is lost and has not been fenced yet, or is to be fenced."""
     is_promoted: bool = False
     """The cluster has this resource promoted there."""
-    word: str = ""
+    word: PeerNotice = ""
     """What the node itself told: LEFT, WENT_ON, or nothing."""
     fenced: float = 0.0
     """When it was last fenced with success, in seconds since the epoch; 0 if the cluster remembers nothing of it."""
@@ -57,9 +66,9 @@ class PeerKnowledge(Record):
     """What this node has seen of a peer's data."""
 
     name: str
-    standing: str
+    standing: Standing
     """One of STANDINGS."""
-    role: str = "Unknown"
+    role: DrbdRole = "Unknown"
     """The peer's role when it was last connected; not known any more once it has been off since."""
     since: float = 0.0
     """When it came to stand so, in seconds since the epoch."""
@@ -76,7 +85,7 @@ class PeerDataAccount(Record):
 
     life: str = ""
     """What stands for this time of being up: it ends with the resource's stop and with the node's boot."""
-    role: str = "Unknown"
+    role: DrbdRole = "Unknown"
     """This node's own role, and since when."""
     since: float = 0.0
     peers: tuple[PeerKnowledge, ...] = ()
@@ -199,7 +208,7 @@ def _with_absence(before: PeerKnowledge, node: NodeView | None, now: float) -> P
     return before.replace(missed=before.missed or now, role="Unknown" if is_over else before.role)
 
 
-def _standing_when_connected(replica: Replica, peer: Peer) -> str:
+def _standing_when_connected(replica: Replica, peer: Peer) -> Standing:
     """Return how a peer that is connected stands to us: DRBD has compared the disks.
 
     Two sides of which one is being made the same as the other count as equal. That may be done, and the connection lost
@@ -222,7 +231,7 @@ def _standing_when_away(
     life: str,
     now: float,
     nodes: tuple[NodeView, ...] | None,
-) -> str:
+) -> Standing:
     """Return how a peer stands to us that is not connected."""
     if before.standing == CLIENT:
         return CLIENT
@@ -257,7 +266,7 @@ def _standing_when_away(
     return AHEAD if went_on and is_sure else EQUAL
 
 
-def _standing_by_disks(before: PeerKnowledge, replica: Replica, peer: Peer) -> str:
+def _standing_by_disks(before: PeerKnowledge, replica: Replica, peer: Peer) -> Standing | None:
     """Return how a peer that is away stands to us where DRBD has kept which disk is the older one, else nothing.
 
     It keeps that of a disk which it has outdated, and of half a resynchronisation.
@@ -269,17 +278,17 @@ def _standing_by_disks(before: PeerKnowledge, replica: Replica, peer: Peer) -> s
     is_ours_old = any(volume.disk in DISK_OLDER for volume in replica.volumes)
     if is_ours_old and before.standing == EQUAL and not any(one.is_up_to_date for one in replica.peers):
         return AHEAD
-    return ""
+    return None
 
 
-def _standing_when_promoted(before: PeerKnowledge, *, were_both_promoted: bool) -> str:
+def _standing_when_promoted(before: PeerKnowledge, *, were_both_promoted: bool) -> Standing:
     """Return how a peer stands to us that is not connected, while we are promoted and may write."""
     if before.standing == EQUAL and were_both_promoted:
         return PARTED
     return BEHIND if before.standing in (EQUAL, UNSEEN) else before.standing
 
 
-def notice_for_peers(replica: Replica, known: PeerDataAccount) -> str:
+def notice_for_peers(replica: Replica, known: PeerDataAccount) -> PeerNotice:
     """Return what to tell the other nodes: WENT_ON if this replica goes, or went, on without one of them."""
     for peer in replica.peers:
         before = known.of(peer.name)

@@ -13,10 +13,12 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import Literal
+    from typing import Final, Literal
 
     from kvmha.policy.peer_data import NodeView, PeerDataAccount
     from kvmha.policy.replica import Replica
+
+    FencingAct = Literal["wait", "constrain", "shoot", "give up", "step down", "claim"]
 
 # Exit codes of a fence-peer handler (drbd.conf(5), handlers).
 HANDLER_ERROR = 1
@@ -27,18 +29,18 @@ UNREACHABLE = 5
 PEER_IS_PRIMARY = 6
 FENCED = 7
 
-WAIT = "wait"
-CONSTRAIN = "constrain"
-FENCE_PEER = "shoot"
-GIVE_UP = "give up"
-STEP_DOWN = "step down"
-CLAIM = "claim"
+WAIT: Final = "wait"
+CONSTRAIN: Final = "constrain"
+FENCE_PEER: Final = "shoot"
+GIVE_UP: Final = "give up"
+STEP_DOWN: Final = "step down"
+CLAIM: Final = "claim"
 
 
 class PeerFencingStep(Record):
     """What to do now."""
 
-    act: str
+    act: FencingAct
     """CONSTRAIN: keep the cluster from promoting the peer, then end with ``code``. GIVE_UP: end with ``code``.
 
     After the others the handler looks again. WAIT: nothing. STEP_DOWN: end a QEMU that has no guest, and demote. CLAIM:
@@ -94,7 +96,7 @@ def decide_peer_fencing(
     name = node.name if node else "the peer"
     # Where any disk calls itself current DRBD takes UNREACHABLE for a dead peer, and goes on or promotes.
     refusal = HANDLER_ERROR if UP_TO_DATE in disks else UNREACHABLE
-    table = (
+    table: tuple[tuple[bool, FencingAct, int, str], ...] = (
         # This node has no right to go on alone, or no need.
         (replica is None, GIVE_UP, HANDLER_ERROR, "the resource is not up on this node"),
         (is_connected, GIVE_UP, HANDLER_ERROR, "it has come back"),

@@ -5,7 +5,7 @@ Invariant: a pool is well only by a sample that is whole and not old. What an ol
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.policy.fencing_proof import format_age
 from kvmha.policy.formats import format_bytes, format_count
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from kvmha.policy.pools import PoolDisk
+    from kvmha.policy.protection.records import Level
 
 BAD_PERCENT = 95.0
 # The alert rules for Prometheus have the same limits.
@@ -32,7 +33,7 @@ OLD_S = 1200.0
 CLOCK_STEP_S = 60.0
 """How far the clock may have been set back since a sample."""
 
-WORST_FIRST = (BAD, REDUCED, UNKNOWN)
+WORST_FIRST: tuple[Level, ...] = (BAD, REDUCED, UNKNOWN)
 
 MORE_ROOM = {
     "drbd": advise("lvextend --size +SIZE {place}", place="on each of its nodes", blanks=["+SIZE"]),
@@ -48,7 +49,7 @@ _MEASURE = advise("journalctl -u kvmha-pools", "shows why", condition="it is mea
 class PoolProblem(Record):
     """One thing that is wrong with a pool."""
 
-    level: str
+    level: Level
     said: str
     remedy: str = ""
 
@@ -82,7 +83,7 @@ class PoolSample(Record):
     """One, or one of each node that has its own; from an earlier look if the pool did not answer."""
     problems: tuple[PoolProblem, ...] = ()
     alerted_at: float = 0.0
-    alerted_level: str = ""
+    alerted_level: Level | Literal[""] = ""
     """Of the last alert that this node has sent about it."""
 
 
@@ -91,7 +92,7 @@ class PoolState(Record):
 
     name: str
     kind: str
-    level: str
+    level: Level
     problems: tuple[PoolProblem, ...]
     disks: int
     unused_disks: int
@@ -150,9 +151,10 @@ def judge_pool(sample: PoolSample, disks: Sequence[PoolDisk], *, now: float) -> 
 def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[PoolProblem]:
     """Yield one problem if a pool is nearly full, or soon will be: that of the node on which it is worst."""
     ranked = [(_judge_fill(fill), fill) for fill in sorted(sample.fills, key=lambda each: -each.use.percent)]
-    level, fill = next(((level, fill) for level in (BAD, REDUCED) for its, fill in ranked if its == level), ("", None))
-    if fill is None:
+    worst_first = [(level, fill) for wanted in (BAD, REDUCED) for level, fill in ranked if level == wanted]
+    if not worst_first:
         return
+    level, fill = worst_first[0]
     use = fill.use
     is_metadata = use.metadata_percent >= use.percent > 0
     part = "of the metadata " if is_metadata else ""
@@ -174,7 +176,7 @@ def find_lack_for_new_host(use: PoolUse, needed: int, place: str) -> Iterator[Po
         yield PoolProblem(level=REDUCED, said=said, remedy=MORE_ROOM["drbd"].format(place=place))
 
 
-def _judge_fill(fill: PoolFill) -> str:
+def _judge_fill(fill: PoolFill) -> Level:
     if fill.use.percent >= BAD_PERCENT or (fill.full_in_s is not None and fill.full_in_s < BAD_WITHIN_S):
         return BAD
     is_soon = fill.full_in_s is not None and fill.full_in_s < REDUCED_WITHIN_S
@@ -194,7 +196,7 @@ def _find_old_sample(sample: PoolSample, now: float) -> Iterator[PoolProblem]:
         yield PoolProblem(level=UNKNOWN, said=f"last measured {format_age(age_s)}", remedy=remedy)
 
 
-def is_alert_due(sample: PoolSample, level: str, *, now: float) -> bool:
+def is_alert_due(sample: PoolSample, level: Level, *, now: float) -> bool:
     """Tell whether to send an alert about a lack of room: once a day, and at once when it becomes bad."""
     return not 0 <= now - sample.alerted_at < DAY_S or level == BAD != sample.alerted_level
 

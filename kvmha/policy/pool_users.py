@@ -14,18 +14,21 @@ from kvmha.record import Record
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+    from typing import Final, Literal
 
     from kvmha.policy.pools import PoolDisk
 
-# What is found of a disk. Its seven days end if it is used again, begin if it is unused, and run while it is kept.
-USED = "used"
-USED_AGAIN = "used again"
-NOT_KNOWN = "not known"
-UNUSED = "unused"
-KEPT = "kept"
-DELETE = "delete"
+    DiskVerdict = Literal["used", "used again", "not known", "unused", "kept", "delete", "left over"]
 
-LEFT_OVER = "left over"
+# What is found of a disk. Its seven days end if it is used again, begin if it is unused, and run while it is kept.
+USED: Final = "used"
+USED_AGAIN: Final = "used again"
+NOT_KNOWN: Final = "not known"
+UNUSED: Final = "unused"
+KEPT: Final = "kept"
+DELETE: Final = "delete"
+
+LEFT_OVER: Final = "left over"
 """A deleted disk whose last replica waits for its node."""
 
 
@@ -92,7 +95,7 @@ def combine(answers: Mapping[str, NodeUsers], silent: Sequence[str], *, now: flo
     return DiskUsers(users=users, unknown=tuple(dict.fromkeys(unknown)), earliest=min(clocks), latest=max(clocks))
 
 
-def judge_disk(disk: PoolDisk, found: DiskUsers) -> str:
+def judge_disk(disk: PoolDisk, found: DiskUsers) -> DiskVerdict:
     """Return what is found of a disk."""
     if found.users.get(disk.name):
         return USED_AGAIN if disk.unused_since and disk.state != DELETING else USED

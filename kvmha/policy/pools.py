@@ -10,12 +10,15 @@ from kvmha.record import Record
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection
+    from typing import Final, Literal
+
+    PoolDiskState = Literal["making", "made", "ready", "deleting"]
 
 # The states of a disk: its name is taken; it is there, and a command still works on it; that has ended; it goes.
-MAKING = "making"
-MADE = "made"
-READY = "ready"
-DELETING = "deleting"
+MAKING: Final = "making"
+MADE: Final = "made"
+READY: Final = "ready"
+DELETING: Final = "deleting"
 
 # What is wrong with the replica of a node that was absent when its disk was made, or grown.
 MISSING = "missing"
@@ -55,7 +58,7 @@ class PoolDisk(Record):
     """The thin pool, the folder, or Ceph's pool, as it was when the disk was made."""
     source: str = ""
     """As a definition names it: the path of a device or file, or POOL/IMAGE of Ceph."""
-    state: str = MAKING
+    state: PoolDiskState = MAKING
     work: str = ""
     """The command that is at work on it, or was interrupted: create, clone, import, add, grow, move, remove or site."""
     work_size: int = 0

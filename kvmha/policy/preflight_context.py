@@ -9,7 +9,7 @@ from kvmha.policy.processors import CpuComparison
 from kvmha.record import Record
 
 if TYPE_CHECKING:
-    from kvmha.policy.migration_devices import GuestDevice, MigrationReason
+    from kvmha.policy.migration_devices import GuestDevice, MigrationReason, MigrationVerdict
 
 # libvirt's answers to whether a host has a processor's features (virCPUCompareResult).
 SAME = "identical"
@@ -158,7 +158,7 @@ class Preflight(Record):
     guest: str
     source: str
     target: str
-    verdict: str
+    verdict: MigrationVerdict
     reasons: tuple[MigrationReason, ...]
 
     @property

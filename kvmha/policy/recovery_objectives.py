@@ -5,7 +5,7 @@ Invariant: a guest of which neither is known is never said to keep its promise.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.median import median
 from kvmha.record import Record
@@ -16,10 +16,12 @@ if TYPE_CHECKING:
     from kvmha.policy.guest_needs import GuestNeeds
     from kvmha.policy.protection import GuestProtection
 
-KEEPS = "keeps"
-BREAKS = "breaks"
-UNKNOWN = "unknown"
-NOT_PROMISED = "nothing promised"
+
+RecoveryVerdict = Literal["keeps", "breaks", "unknown", "nothing promised"]
+KEEPS: Final = "keeps"
+BREAKS: Final = "breaks"
+UNKNOWN: Final = "unknown"
+NOT_PROMISED: Final = "nothing promised"
 
 CONTRADICTION_RATIO = 1.5
 """Ratio from which on a measurement contradicts the prediction."""
@@ -54,7 +56,7 @@ class RecoveryObjective(Record):
     count: int = 0
     age_s: float | None = None
     """Of the last measurement."""
-    verdict: str = UNKNOWN
+    verdict: RecoveryVerdict = UNKNOWN
     said: str = ""
     boot_s: float | None = None
     """How long its own boot took in the last drill: from its process to its first answer."""
@@ -105,7 +107,7 @@ def _compare_recovery(guest: GuestProtection, measured: list[MeasuredRecovery], 
     return entry.replace(verdict=verdict, said=message)
 
 
-def _judge_recovery(entry: RecoveryObjective, guest: GuestProtection) -> tuple[str, str]:
+def _judge_recovery(entry: RecoveryObjective, guest: GuestProtection) -> tuple[RecoveryVerdict, str]:
     why = guest.said
     if entry.limit_s is None:
         return NOT_PROMISED, why if entry.foretold_s is None else ""
@@ -126,7 +128,7 @@ class LastVerdict(Record):
     """What was predicted for a guest at the last check."""
 
     foretold_s: float | None
-    verdict: str
+    verdict: RecoveryVerdict
     at: float
 
 

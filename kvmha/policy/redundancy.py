@@ -9,12 +9,16 @@ from kvmha.policy.replica import CONNECTED, DISK_LOST, STANDALONE, UP_TO_DATE, W
 from kvmha.policy.split_brain import format_kib
 from kvmha.record import Record
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.policy.replica import HealthLevel
+
 
 class Redundancy(Record):
     """What one node sees of a resource's copies."""
 
     resource: str
-    level: str
+    level: HealthLevel
     """As in policy.replica: ``well``, ``reduced`` or ``failed``."""
     copies: int
     """Current ones that are seen from here, this node's own included."""
@@ -68,7 +72,9 @@ def _count_copies(copies: int) -> str:
 
 def _worst_disk(replica: Replica) -> str:
     disks = [volume.disk for volume in replica.volumes if volume.disk != UP_TO_DATE]
-    return "lost" if any(disk in DISK_LOST for disk in disks) else (disks or ["unknown"])[0]
+    if any(disk in DISK_LOST for disk in disks):
+        return "lost"
+    return disks[0] if disks else "unknown"
 
 
 def _is_peer_well(peer: Peer) -> bool:

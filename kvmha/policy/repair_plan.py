@@ -6,7 +6,7 @@ node's replica of its base, and how much of that DRBD has to overwrite shows onl
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.record import Record
 
@@ -16,9 +16,10 @@ if TYPE_CHECKING:
     from kvmha.policy.pools import PoolDisk
 
 # WAIT is for the end of other copies: of its base, or of those that may take less room than is kept for them.
-MAKE = "make"
-WAIT = "wait"
-NO_ROOM = "no room"
+RepairVerdict = Literal["make", "wait", "no room"]
+MAKE: Final = "make"
+WAIT: Final = "wait"
+NO_ROOM: Final = "no room"
 
 
 class LackingReplica(Record):
@@ -63,7 +64,7 @@ def estimate_room(disks: Collection[PoolDisk], used: Mapping[str, int], pool_use
 
 def plan_repair(
     lacking: Sequence[LackingReplica], *, room: float, current: Collection[str], is_copying: bool
-) -> dict[str, str]:
+) -> dict[str, RepairVerdict]:
     """Return what becomes of each replica, by priority; a base comes before its clones.
 
     ``room`` is what the copies that are under way leave at least. ``current`` are the node's replicas with all data.
@@ -75,7 +76,7 @@ def plan_repair(
         while line[-1].base in by_name:
             line.append(by_name[line[-1].base])
         ordered.update((each.name, each) for each in reversed(line))
-    verdicts: dict[str, str] = {}
+    verdicts: dict[str, RepairVerdict] = {}
     for name, replica in ordered.items():
         if replica.used > max(room, 0):
             verdicts[name] = WAIT if is_copying else NO_ROOM

@@ -9,33 +9,92 @@ from __future__ import annotations
 from kvmha import DUAL_PRIMARY_MARKS
 from kvmha.record import Record
 
-# DRBD's own words for the promoted and the unpromoted role.
-PRIMARY = "Primary"
-SECONDARY = "Secondary"
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Final, Literal
 
-UP_TO_DATE = "UpToDate"
-CONSISTENT = "Consistent"
-OUTDATED = "Outdated"
-INCONSISTENT = "Inconsistent"
-DISKLESS = "Diskless"
-UNKNOWN = "DUnknown"
-DISK_PASSING = ("Attaching", "Detaching", "Negotiating")
+    # The words of DRBD's drbd_strings.c; empty where an answer lacks the field. A parser keeps any other word too.
+    DrbdRole = Literal["Primary", "Secondary", "Unknown", ""]
+    DiskState = Literal[
+        "Diskless",
+        "Attaching",
+        "Detaching",
+        "Failed",
+        "Negotiating",
+        "Inconsistent",
+        "Outdated",
+        "DUnknown",
+        "Consistent",
+        "UpToDate",
+        "",
+    ]
+    ConnectionState = Literal[
+        "StandAlone",
+        "Disconnecting",
+        "Unconnected",
+        "Timeout",
+        "BrokenPipe",
+        "NetworkFailure",
+        "ProtocolError",
+        "TearDown",
+        "Connecting",
+        "Connected",
+        "Unconfigured",
+        "",
+    ]
+    """Unconfigured is kvmha's word for a peer that only the configuration has."""
+    ReplicationState = Literal[
+        "Off",
+        "Established",
+        "StartingSyncS",
+        "StartingSyncT",
+        "WFBitMapS",
+        "WFBitMapT",
+        "WFSyncUUID",
+        "SyncSource",
+        "SyncTarget",
+        "VerifyS",
+        "VerifyT",
+        "PausedSyncS",
+        "PausedSyncT",
+        "Ahead",
+        "Behind",
+    ]
+    HealthLevel = Literal["well", "reduced", "failed"]
+
+# DRBD's own words for the promoted and the unpromoted role.
+PRIMARY: Final = "Primary"
+SECONDARY: Final = "Secondary"
+
+UP_TO_DATE: Final = "UpToDate"
+CONSISTENT: Final = "Consistent"
+OUTDATED: Final = "Outdated"
+INCONSISTENT: Final = "Inconsistent"
+DISKLESS: Final = "Diskless"
+UNKNOWN: Final = "DUnknown"
+DISK_PASSING: tuple[DiskState, ...] = ("Attaching", "Detaching", "Negotiating")
 """States of a disk that say nothing yet of its data."""
-DISK_LOST = (DISKLESS, "Failed", "Detaching")
+DISK_LOST: tuple[DiskState, ...] = (DISKLESS, "Failed", "Detaching")
 """States in which a replica has no disk of its own any more."""
-DISK_OLDER = (OUTDATED, INCONSISTENT)
+DISK_OLDER: tuple[DiskState, ...] = (OUTDATED, INCONSISTENT)
 """States that DRBD gives a disk only if another one is known to be newer."""
 
-CONNECTED = "Connected"
-STANDALONE = "StandAlone"
-IN_STEP = ("Established", "VerifyS", "VerifyT")
+CONNECTED: Final = "Connected"
+STANDALONE: Final = "StandAlone"
+IN_STEP: tuple[ReplicationState, ...] = ("Established", "VerifyS", "VerifyT")
 """States of a replication that copies every write; the last two compare the disks beside it."""
-RESYNC_STARTING = ("WFBitMapS", "WFBitMapT", "WFSyncUUID", "StartingSyncS", "StartingSyncT")
+RESYNC_STARTING: tuple[ReplicationState, ...] = (
+    "WFBitMapS",
+    "WFBitMapT",
+    "WFSyncUUID",
+    "StartingSyncS",
+    "StartingSyncT",
+)
 """States before a resynchronisation, in which either side may still refuse it."""
 
-WELL = "well"
-REDUCED = "reduced"
-FAILED = "failed"
+WELL: Final = "well"
+REDUCED: Final = "reduced"
+FAILED: Final = "failed"
 
 
 def dual_primary_mark(resource: str) -> str:
@@ -51,7 +110,7 @@ class Volume(Record):
 
     number: int
     minor: int
-    disk: str
+    disk: DiskState
     is_client: bool = False
     """It has no disk here because the configuration gives it none (DRBD 9)."""
     is_open: bool | None = None
@@ -66,8 +125,8 @@ class PeerVolume(Record):
     """The same device on a peer, as this node sees it."""
 
     number: int
-    replication: str = "Off"
-    disk: str = UNKNOWN
+    replication: ReplicationState = "Off"
+    disk: DiskState = UNKNOWN
     is_client: bool = False
     resync_suspended: str = "no"
     out_of_sync_kib: int | None = None
@@ -81,8 +140,8 @@ class Peer(Record):
 
     name: str
     """The node's name in DRBD's configuration; ``peer`` where 8.4 has not been told one."""
-    connection: str
-    role: str = "Unknown"
+    connection: ConnectionState
+    role: DrbdRole = "Unknown"
     volumes: tuple[PeerVolume, ...] = ()
 
     @property
@@ -110,7 +169,7 @@ class Replica(Record):
     """This node's side of a DRBD resource."""
 
     resource: str
-    role: str
+    role: DrbdRole
     suspended: str = "no"
     """Why no I/O is done: DRBD's words ``user``, ``no-data``, ``fencing``, ``quorum``, joined by commas."""
     fails_io: bool = False
@@ -151,7 +210,7 @@ class Replica(Record):
 class Health(Record):
     """How well a replica runs, and in what it falls short."""
 
-    level: str
+    level: HealthLevel
     """One of WELL, REDUCED and FAILED."""
     reasons: tuple[str, ...] = ()
 
@@ -229,7 +288,7 @@ def _peer_shortfalls(peer: Peer) -> list[str]:
         is_whole = volume.disk == UP_TO_DATE or volume.is_client
         if volume.replication in IN_STEP and is_whole:
             continue
-        details = [volume.replication] if volume.replication not in IN_STEP else []
+        details: list[str] = [volume.replication] if volume.replication not in IN_STEP else []
         if volume.percent_done is not None:
             details.append(f"{volume.percent_done:.1f} % done")
         if volume.resync_suspended != "no":

@@ -5,7 +5,7 @@ Invariant: a guest that the cluster is starting, stopping or migrating has a sec
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from kvmha.policy import guest_state
 from kvmha.record import Record
@@ -13,27 +13,50 @@ from kvmha.record import Record
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from kvmha.policy.guest import GuestState
+    from kvmha.policy.cluster_snapshot import PendingAction
+    from kvmha.policy.guest import DomainState, GuestState, StateReason
 
-RUNNING = "running"
-STOPPED = "stopped"
-FAILED = "failed"
-LOST = "lost"
-BLOCKED = "blocked"
-PAUSED = "paused"
-ASLEEP = "asleep"
-FROZEN = "frozen"
-CRASHED = "crashed"
-WAITING = "waiting"
-GONE = "gone"
-TWICE = "twice"
 
-STANDSTILLS = (PAUSED, ASLEEP, FROZEN, CRASHED, WAITING)
+RunState = Literal[
+    "running",
+    "stopped",
+    "failed",
+    "lost",
+    "blocked",
+    "paused",
+    "asleep",
+    "frozen",
+    "crashed",
+    "waiting",
+    "gone",
+    "twice",
+    "starting",
+    "stopping",
+    "migrating",
+    "promoting",
+    "demoting",
+    "monitoring",
+    "away",
+]
+RUNNING: Final = "running"
+STOPPED: Final = "stopped"
+FAILED: Final = "failed"
+LOST: Final = "lost"
+BLOCKED: Final = "blocked"
+PAUSED: Final = "paused"
+ASLEEP: Final = "asleep"
+FROZEN: Final = "frozen"
+CRASHED: Final = "crashed"
+WAITING: Final = "waiting"
+GONE: Final = "gone"
+TWICE: Final = "twice"
+
+STANDSTILLS: tuple[RunState, ...] = (PAUSED, ASLEEP, FROZEN, CRASHED, WAITING)
 """Those in which a guest has its process, and does not execute."""
 
-BY_LIBVIRT = {"paused": PAUSED, "pmsuspended": ASLEEP, "crashed": CRASHED}
+BY_LIBVIRT: dict[DomainState, RunState] = {"paused": PAUSED, "pmsuspended": ASLEEP, "crashed": CRASHED}
 
-BY_MONITOR = {
+BY_MONITOR: dict[str, RunState] = {
     " is frozen": FROZEN,
     " is paused": PAUSED,
     " is suspended": ASLEEP,
@@ -42,7 +65,7 @@ BY_MONITOR = {
 }
 """By the words after the guest's name in a monitor's exit reason."""
 
-IN_TRANSIT = ("migration", "post-copy", "post-copy failed", "starting up")
+IN_TRANSIT: tuple[StateReason, ...] = ("migration", "post-copy", "post-copy failed", "starting up")
 """libvirt's reasons for the pause of a copy that waits for its memory, or has sent it."""
 
 
@@ -78,7 +101,7 @@ class ClusterGuest(Record):
 
     name: str
     nodes: tuple[str, ...] = ()
-    pending: str = ""
+    pending: PendingAction = ""
     is_lost: bool = False
     """All its nodes are lost, and not fenced."""
     is_failed: bool = False
@@ -113,7 +136,7 @@ def find_strays(guest: ClusterGuest, answers: LibvirtAnswers) -> tuple[str, ...]
     return () if guest.pending else tuple(node for node in find_copies(guest, answers) if node not in guest.nodes)
 
 
-def judge_run_state(guest: ClusterGuest, answers: LibvirtAnswers) -> tuple[str, str]:
+def judge_run_state(guest: ClusterGuest, answers: LibvirtAnswers) -> tuple[RunState, str]:
     """Return a guest's run state, and the reason for it if there is more to say."""
     nodes = find_copies(guest, answers)
     if len(nodes) > 1:
@@ -121,7 +144,8 @@ def judge_run_state(guest: ClusterGuest, answers: LibvirtAnswers) -> tuple[str, 
     if guest.nodes and guest.name in answers.disk_writers:
         return TWICE, answers.disk_writers[guest.name][0].said
     if guest.pending:
-        return guest.pending.lower(), ""
+        action: Any = guest.pending.lower()
+        return action, ""
     if guest.is_lost:
         return LOST, ""
     if not guest.nodes:
@@ -147,7 +171,7 @@ def describe_state(state: GuestState) -> str:
     return guest_state.judge_state(state).reason or RUNNING
 
 
-def _parse_remark(remark: str) -> str:
+def _parse_remark(remark: str) -> RunState:
     after_name = f" {remark.partition(' ')[2]}"
     return next((word for words, word in BY_MONITOR.items() if after_name.startswith(words)), RUNNING)
 

@@ -15,6 +15,7 @@ from kvmha.remedy import advise, with_remedy
 
 if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.protection.records import Level
     from kvmha.policy.server_rooms import ServerRooms
 
 QUORUM_REMEDY = with_remedy("put a quorum device at a third place", advise("kvmha cluster check --live"))
@@ -52,7 +53,7 @@ def make_points(snapshot: ClusterSnapshot) -> tuple[ProtectionPoint, ...]:
     faults = [loss for loss in losses if not loss.is_survived and not loss.is_by_design]
     if all(loss.is_by_design for loss in losses):
         faults = list(losses)
-    level = WELL if not faults else UNKNOWN if all(loss.is_survived is None for loss in faults) else REDUCED
+    level: Level = WELL if not faults else UNKNOWN if all(loss.is_survived is None for loss in faults) else REDUCED
     point = ProtectionPoint(name="server rooms", level=level, said=said)
     if faults:
         return (point.replace(remedy=faults[0].remedy),)

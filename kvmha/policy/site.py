@@ -15,14 +15,20 @@ from kvmha.record import Record
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from typing import Final, Literal
+
+    from kvmha.policy.backup_records import ProofState
+    from kvmha.policy.site_switch import SwitchStage
+
+    SiteGuestState = Literal["replica", "taking", "taken", "returning"]
 
 # The states of a guest at the standby: it is at home; a switch has begun; it runs here; it is on its way back.
 #
 # Only in the first are its disks brought up to date by a pull.
-REPLICA = "replica"
-TAKING = "taking"
-TAKEN = "taken"
-RETURNING = "returning"
+REPLICA: Final = "replica"
+TAKING: Final = "taking"
+TAKEN: Final = "taken"
+RETURNING: Final = "returning"
 
 
 class SiteSettings(Record):
@@ -58,7 +64,7 @@ class Rehearsal(Record):
     """What came of starting a copy of a replica."""
 
     at: float
-    state: str
+    state: ProofState
     """As of a start from a backup: see ``backup_records``."""
     seconds: float = 0.0
     said: str = ""
@@ -69,7 +75,7 @@ class Replica(Record):
 
     guest: str
     uuid: str
-    state: str = REPLICA
+    state: SiteGuestState = REPLICA
     disks: Mapping[str, ReplicaDisk] = {}
     """By target."""
     backup: str = ""
@@ -118,7 +124,7 @@ class Replica(Record):
     """It was taken by ``--lost``: its home has not given it up, and may have later data."""
     turn: int = 0
     """The number of its last switch, and how far that is: see ``site_switch``."""
-    stage: str = ""
+    stage: SwitchStage = ""
     point: str = ""
     """The id of the earlier backup that this switch was told to start it from, and whether the disks have got that."""
     is_at_point: bool = False

@@ -6,7 +6,7 @@ Functions take backups in the order in which they were made.
 from __future__ import annotations
 
 import uuid as uuids
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import is_past
@@ -135,7 +135,7 @@ def list_counting(backups: Sequence[Backup], now: float) -> list[Backup]:
     return [backup for backup in backups if is_past(backup.at, now)]
 
 
-def note_failure(record: Replica | Pull, failure: str, now: float) -> dict[str, object]:
+def note_failure(record: Replica | Pull, failure: str, now: float) -> dict[str, Any]:
     """Return the fields of a record after a try, which has failed for that reason, or has not."""
     if not failure:
         return {"failure": "", "failed_at": 0.0, "is_alerted": False}

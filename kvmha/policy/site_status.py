@@ -18,7 +18,8 @@ from kvmha.remedy import advise, join, with_condition, with_remedy
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping
 
-    from kvmha.policy.site import Pull, Replica, SiteSettings, SiteState
+    from kvmha.policy.protection.records import Level
+    from kvmha.policy.site import Pull, Replica, SiteGuestState, SiteSettings, SiteState
     from kvmha.policy.site_switch import Absence, Watch
 
 POINT = "site"
@@ -42,7 +43,7 @@ class ReplicaStatus(Record):
     """A guest of the other site at a moment. Times are seconds, rates bytes per second; None is not known."""
 
     guest: str
-    state: str
+    state: SiteGuestState
     age_s: float | None = None
     """What the loss of its home would lose; None without a replica, and unless the guest is at home."""
     limit_s: float | None = None
@@ -63,7 +64,7 @@ class ReplicaStatus(Record):
     is_removed: bool = False
     is_switching: bool = False
     """A switch in either direction has begun, and has not ended with a guest that answers."""
-    level: str = WELL
+    level: Level = WELL
     said: str = ""
     """Its age, or where it is."""
     remarks: tuple[str, ...] = ()
@@ -116,7 +117,7 @@ class SiteStatus(Record):
     """It refuses to, or has been silent for long."""
 
     @property
-    def level(self) -> str:
+    def level(self) -> Level:
         """The worst of all."""
         levels = {replica.level for replica in self.replicas}
         if BAD in levels or self.damage or self.twice:
@@ -345,11 +346,11 @@ def _judge_failed_switch(status: ReplicaStatus, replica: Replica, pull: Pull, no
         age_s=age_s, limit_s=limit_s, failure=replica.failure, remarks=(f"{format_loss(age_s)} old",)
     )
     more = list(_find_problems(status, pull))
-    level = BAD if any(level == BAD for level, _text in more) else REDUCED
+    level: Level = BAD if any(level == BAD for level, _text in more) else REDUCED
     return status.replace(level=level, problems=(*status.problems, *(text for _level, text in more)))
 
 
-def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[str, str]]:
+def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[Level, str]]:
     """Yield level and sentence of each fault of a replica whose guest is at home."""
     guest = status.guest
     if status.age_s is None:

@@ -15,18 +15,21 @@ from kvmha.remedy import advise, with_remedy
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
+    from typing import Final, Literal
 
     from kvmha.policy.site import Replica
 
+    SwitchStage = Literal["", "started", "served", "stopping", "released", "undone"]
+
 # The stages of a guest at the standby: it was started here; it has answered; its last backup has begun; the standby
 # has given it up, with that backup; or has given it up without having run it.
-STARTED = "started"
-SERVED = "served"
-STOPPING = "stopping"
-RELEASED = "released"
-UNDONE = "undone"
+STARTED: Final = "started"
+SERVED: Final = "served"
+STOPPING: Final = "stopping"
+RELEASED: Final = "released"
+UNDONE: Final = "undone"
 
-GIVEN_UP = (RELEASED, UNDONE)
+GIVEN_UP: tuple[SwitchStage, ...] = (RELEASED, UNDONE)
 
 # Whose data a guest goes on from after a way back. The other site keeps its own in a protected backup.
 HOME = "home"

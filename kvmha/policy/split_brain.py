@@ -13,7 +13,12 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Final, Literal
+
     from kvmha.policy.peer_data import PeerDataAccount
+    from kvmha.policy.replica import ConnectionState, DiskState, DrbdRole
+
+    DataRelation = Literal["same", "ahead", "behind", "parted", "unrelated", "unseen"]
 
 
 class SplitReplica(Record):
@@ -21,11 +26,11 @@ class SplitReplica(Record):
 
     node: str
     resource: str
-    role: str
-    disks: tuple[str, ...] = ()
+    role: DrbdRole
+    disks: tuple[DiskState, ...] = ()
     peers: tuple[str, ...] = ()
     """The names of the other sides."""
-    connections: tuple[str, ...] = ()
+    connections: tuple[ConnectionState, ...] = ()
     """How it stands with each of them."""
     current: tuple[str, ...] = ()
     """The generation of each volume's data."""
@@ -70,12 +75,12 @@ class SplitReplica(Record):
         return STANDALONE in self.connections
 
 
-SAME = "same"
-AHEAD = "ahead"
-BEHIND = "behind"
-PARTED = "parted"
-UNRELATED = "unrelated"
-UNSEEN = "unseen"
+SAME: Final = "same"
+AHEAD: Final = "ahead"
+BEHIND: Final = "behind"
+PARTED: Final = "parted"
+UNRELATED: Final = "unrelated"
+UNSEEN: Final = "unseen"
 
 
 def why_not_resync(known: PeerDataAccount, name: str, *, is_target: bool) -> str | None:
@@ -97,14 +102,14 @@ def why_not_resync(known: PeerDataAccount, name: str, *, is_target: bool) -> str
     return None
 
 
-def compare_data(mine: SplitReplica, theirs: SplitReplica | None) -> str:
+def compare_data(mine: SplitReplica, theirs: SplitReplica | None) -> DataRelation:
     """Return how one side's data stand to the other's: by their generations, and by what the older side has written."""
     relation = compare_generations(mine, theirs)
     older = {AHEAD: theirs, BEHIND: mine}.get(relation)
     return PARTED if older is not None and older.went_on else relation
 
 
-def compare_generations(mine: SplitReplica, theirs: SplitReplica | None) -> str:
+def compare_generations(mine: SplitReplica, theirs: SplitReplica | None) -> DataRelation:
     """Return how DRBD takes two sides when they meet, by the generations of both: the worst of all volumes."""
     if theirs is None or not mine.current or len(mine.current) != len(theirs.current):
         return UNSEEN
@@ -115,7 +120,7 @@ def compare_generations(mine: SplitReplica, theirs: SplitReplica | None) -> str:
     return relations.pop() if len(relations) == 1 else (UNRELATED if UNRELATED in relations else PARTED)
 
 
-def _compare_generation(mine: str, my_base: str, theirs: str, their_base: str) -> str:
+def _compare_generation(mine: str, my_base: str, theirs: str, their_base: str) -> DataRelation:
     """Compare two generations: one that was written alone keeps, as its base, the last one that both had."""
     if mine == theirs:
         return SAME

@@ -11,10 +11,18 @@ from __future__ import annotations
 
 from kvmha.record import Record
 
-ACTIVE = "active"
-ABSENT = "absent"
-UNKNOWN = "unknown"
-ANSWERS = (ACTIVE, ABSENT, UNKNOWN)
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Final, Literal
+
+    from kvmha.policy.replica import DrbdRole
+
+    LibvirtAnswer = Literal["active", "absent", "unknown"]
+
+ACTIVE: Final = "active"
+ABSENT: Final = "absent"
+UNKNOWN: Final = "unknown"
+ANSWERS: tuple[LibvirtAnswer, ...] = (ACTIVE, ABSENT, UNKNOWN)
 
 QEMU_BASE_KIB = 96 * 1024
 PAGE_TABLES = 512
@@ -35,7 +43,7 @@ class PeerNode(Record):
     """Fencing is off: only people can tell the cluster that a lost node is down."""
     has_guest: bool = False
     """The cluster has the guest active there, failed and blocked included."""
-    answer: str = UNKNOWN
+    answer: LibvirtAnswer = UNKNOWN
     """One of ANSWERS: what its libvirt said of the guest."""
     silence: str = ""
     """Why its libvirt gave no answer."""
@@ -57,7 +65,7 @@ class DiskCheck(Record):
     """The minor number of a device of DRBD, -1 for any other."""
     resource: str = ""
     """The DRBD resource that it is a device of, if that is neither promoted here nor will be when it is opened."""
-    role: str = ""
+    role: DrbdRole | Literal["in no known role"] = ""
     overlay: str = ""
     """A newer image beside it that has it as its backing file: what the guest wrote last is there."""
 

@@ -8,7 +8,7 @@ is left as it is wherever it does, ours is laid over it where it does not, and o
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot
@@ -33,9 +33,11 @@ if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import Node, NodeFenceDevice
     from kvmha.policy.placement import NPlusOne
 
-CHANGE = "change"
-KEEP = "keep"
-REFUSE = "refuse"
+
+SurvivorAct = Literal["change", "keep", "refuse"]
+CHANGE: Final = "change"
+KEEP: Final = "keep"
+REFUSE: Final = "refuse"
 
 TIMER = "kvmha-survivor.timer"
 
@@ -78,7 +80,7 @@ class SurvivorChoice(Record):
 class SurvivorDecision(Record):
     """The chosen survivor of a pair, and what to change for it."""
 
-    act: str
+    act: SurvivorAct
     """change, keep, or refuse: something is not as it should be, and the delay must not be changed now."""
     choice: SurvivorChoice | None
     """None where no pair alone decides."""

@@ -7,7 +7,7 @@ node begins.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.formats import format_count, format_duration
 from kvmha.policy.package_updates import PackageUpdate
@@ -18,16 +18,18 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence, Sized
 
 # The phases of a node. It is empty while packages are installed and while it reboots; then its guests return.
-WAITING = "waiting"
-DRAINING = "draining"
-INSTALLING = "installing"
-REBOOTING = "rebooting"
-RETURNING = "returning"
-DONE = "done"
+UpdatePhase = Literal["waiting", "draining", "installing", "rebooting", "returning", "done"]
+WAITING: Final = "waiting"
+DRAINING: Final = "draining"
+INSTALLING: Final = "installing"
+REBOOTING: Final = "rebooting"
+RETURNING: Final = "returning"
+DONE: Final = "done"
 
-RUNNING = "running"
-STOPPED = "stopped"
-FINISHED = "finished"
+UpdateState = Literal["running", "stopped", "finished"]
+RUNNING: Final = "running"
+STOPPED: Final = "stopped"
+FINISHED: Final = "finished"
 
 FORMAT = 1
 
@@ -57,7 +59,7 @@ class NodeUpdate(Record):
     """The update of a node. Times are seconds since the epoch, 0 for not yet."""
 
     node: str
-    phase: str = WAITING
+    phase: UpdatePhase = WAITING
     updates: tuple[PackageUpdate, ...] = ()
     needs_reboot: bool = False
     expected_s: float = 0.0
@@ -86,7 +88,7 @@ class UpdateRun(Record):
     began_at: float
     runner: str
     """The node that runs it."""
-    state: str
+    state: UpdateState
     nodes: tuple[NodeUpdate, ...]
     despite: tuple[str, ...] = ()
     """The gates that were not to count."""

@@ -5,7 +5,7 @@ Invariant: what the scheduler planned is taken as it is; where it would not work
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy import action_times, failover, placement
 from kvmha.policy.action_times import PlanMoment
@@ -19,17 +19,19 @@ from kvmha.record import Record
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from kvmha.policy.cluster_snapshot import Resource
+    from kvmha.policy.cluster_snapshot import Resource, ResourceKind
     from kvmha.policy.failover import FailoverOutlook, FailureEvent
     from kvmha.policy.scheduler_plan import PlannedChange, PlannedTransition
 
-STAYS = "stays"
-MOVES = "moves live"
-STARTS = "starts"
-STOPS = "stops"
-DOWN = "stays down"
-HELD = "held"
-TWICE = "runs twice"
+
+FateOutcome = Literal["stays", "moves live", "starts", "stops", "stays down", "held", "runs twice"]
+STAYS: Final = "stays"
+MOVES: Final = "moves live"
+STARTS: Final = "starts"
+STOPS: Final = "stops"
+DOWN: Final = "stays down"
+HELD: Final = "held"
+TWICE: Final = "runs twice"
 
 EXPLAINED = 4
 """For how many guests without a place it is said what speaks against how many nodes; the first ones tell what lacks."""
@@ -39,10 +41,10 @@ class Fate(Record):
     """What becomes of a guest or an address."""
 
     name: str
-    kind: str
+    kind: ResourceKind
     before: tuple[str, ...]
     after: tuple[str, ...]
-    how: str
+    how: FateOutcome
     """stays, moves live, starts, stops, stays down, held (by a node that was not fenced, where it may still run), or
     runs twice: there and elsewhere.
     """
@@ -198,7 +200,7 @@ def predict_fates(
         # The block of a failed migration ends with its node.
         is_left_alone = resource is not None and not resource.is_managed and not resource.has_failed_migration
         if is_left_alone and set(fate.before) & set(outlook.lost):
-            how = STOPS if fate.how == STOPS or set(fate.before) <= set(dead) else HELD
+            how: FateOutcome = STOPS if fate.how == STOPS or set(fate.before) <= set(dead) else HELD
             fate = fate.replace(how=how, after=(), said="the cluster does not manage it, and starts it nowhere else")
         elif fate.how == STAYS and fate.before and set(fate.before) <= set(dead):
             fate = fate.replace(how=STOPS, after=(), said="the cluster counts it as running on a node without power")

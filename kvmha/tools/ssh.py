@@ -6,6 +6,12 @@ import shlex
 
 from kvmha.host import CommandError, Host
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Final, Literal
+
+    Unreached = Literal["silent", "unknown name", "refuses"]
+
 CONNECT_LIMIT = 5
 """Seconds to reach the other node."""
 
@@ -105,12 +111,12 @@ def with_connect_timeout(command: tuple[str, ...], seconds: int) -> tuple[str, .
     return tuple(f"ConnectTimeout={seconds}" if word == f"ConnectTimeout={CONNECT_LIMIT}" else word for word in command)
 
 
-SILENT = "silent"
-UNKNOWN_NAME = "unknown name"
-REFUSES = "refuses"
+SILENT: Final = "silent"
+UNKNOWN_NAME: Final = "unknown name"
+REFUSES: Final = "refuses"
 
 
-def judge_unreached(errors: str) -> str:
+def judge_unreached(errors: str) -> Unreached:
     """Return what the words of an ssh that ended with UNREACHED show of the host: only SILENT fits one that is off.
 
     Behind a ProxyJump the host's address is UNKNOWN to ssh, and the reason is in a line before (OpenSSH 9.2).

@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+import ast
+import importlib
 import json
+import re
+import sys
+from typing import TYPE_CHECKING, Literal
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvmha.record import MESSAGE_AS_SAID, Record, plain
-from kvmha.stored_json import WrongJson, from_plain
+from kvmha.stored_json import SIMPLE_TYPES, WrongJson, from_plain
+
+if TYPE_CHECKING:
+    from kvmha.policy.replica import DiskState
+
+Level = Literal["well", "bad"]
 
 
 class Step(Record):
@@ -74,3 +84,50 @@ def test_any_json_is_a_record_or_refused(values):
     except WrongJson:
         return
     assert from_plain(Run, plain(run)) == run
+
+
+class States(Record):
+    level: Level = "well"
+    disks: tuple[DiskState, ...] = ()
+    before: Level | Literal[""] = ""
+    result: Literal["done", "failed"] | None = None
+
+
+@pytest.mark.parametrize("word", ["bad", "of a later version"])
+def test_a_state_is_kept_whether_its_type_lists_it_or_not(word):
+    stored = {"level": word, "disks": [word], "before": word, "result": word}
+    assert plain(from_plain(States, stored)) == stored
+
+
+@pytest.mark.parametrize("value", [1, {}])
+@pytest.mark.parametrize("field", States._fields)
+def test_a_state_is_a_string(field, value):
+    with pytest.raises(WrongJson, match=f"States.{field}: expected str, not"):
+        from_plain(States, {field: [value] if field == "disks" else value})
+
+
+def list_stored_records(checkout):
+    """Yield the records that some module hands to from_plain, or to a parser that takes their class."""
+    for path in (checkout / "kvmha").rglob("*.py"):
+        for arguments in re.findall(r"(?:from_plain|parse\w*)\((.*)", path.read_text()):
+            name = ".".join(path.relative_to(checkout).with_suffix("").parts).removesuffix(".__init__")
+            for word in re.findall(r"(?:^|, )([A-Z_]\w+)[,)]", arguments):
+                value = getattr(importlib.import_module(name), word, None)
+                if isinstance(value, type) and issubclass(value, Record):
+                    yield value
+
+
+def test_only_states_are_unknown_to_a_stored_record_at_run_time(checkout):
+    """A record that is imported for the type checker alone would be taken for a state, and its JSON refused."""
+    sources = "".join(path.read_text() for path in (checkout / "kvmha").rglob("*.py"))
+    allowed = {*re.findall(r"(\w+) = Literal\[", sources), *SIMPLE_TYPES, "Literal", "tuple", "dict", "Mapping"}
+    records = list(dict.fromkeys(list_stored_records(checkout)))
+    assert len(records) > 30
+    for record in records:
+        names = vars(sys.modules[record.__module__])
+        for field, annotation in record.__annotations__.items():
+            used = {node.id for node in ast.walk(ast.parse(annotation)) if isinstance(node, ast.Name)}
+            for name in used - allowed:
+                assert name in names, f"{record.__name__}.{field}"
+                if names[name] not in records:
+                    records.append(names[name])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.policy.backup_plan import ClusterBackups
-    from kvmha.policy.backup_records import ProofRecord
+    from kvmha.policy.backup_records import ProofRecord, UpkeepRecord
+    from kvmha.record import FieldOf
     from kvmha.tools.pacemaker.cib import Element
 
 
@@ -96,7 +97,7 @@ def record_proof(host: Host, guest: str, proof: ProofRecord) -> None:
     _edit(host, lambda values: {**values, PROOF + guest: backup_records.format_record(proof)})
 
 
-def record_maintenance(host: Host, **fields: object) -> None:
+def record_maintenance(host: Host, **fields: FieldOf[UpkeepRecord]) -> None:
     """Have the cluster keep when the repositories were last looked after; other fields stay. Raises CommandError."""
     _edit(host, lambda values: _with_maintenance(values, **fields))
 
@@ -124,11 +125,12 @@ def claim_task(host: Host, what: str, limit_s: float) -> bool:
     """
     now = host.wall_clock()
     is_free = False
+    claimed: dict[str, Any] = {what: now}
 
     def change(values: dict[str, str]) -> dict[str, str]:
         nonlocal is_free
         is_free = abs(now - getattr(backup_records.parse_upkeep(values), what)) > limit_s
-        return _with_maintenance(values, **{what: now}) if is_free else values
+        return _with_maintenance(values, **claimed) if is_free else values
 
     _edit(host, change)
     return is_free
@@ -136,11 +138,12 @@ def claim_task(host: Host, what: str, limit_s: float) -> bool:
 
 def release_task(host: Host, what: str) -> None:
     """Remove the note. Where that fails, it is void after a while."""
+    released: dict[str, Any] = {what: 0.0}
     with contextlib.suppress(CommandError):
-        record_maintenance(host, **{what: 0.0})
+        record_maintenance(host, **released)
 
 
-def _with_maintenance(values: dict[str, str], **fields: object) -> dict[str, str]:
+def _with_maintenance(values: dict[str, str], **fields: FieldOf[UpkeepRecord]) -> dict[str, str]:
     return {**values, UPKEEP: backup_records.format_record(backup_records.parse_upkeep(values).replace(**fields))}
 
 

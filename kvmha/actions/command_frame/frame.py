@@ -35,7 +35,9 @@ from kvmha.remedy import with_remedy
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
+    from kvmha.actions.command_frame.tasks import TaskResult
     from kvmha.host import Host
+    from kvmha.policy.claims import ClaimKind
     from kvmha.policy.unfinished_work import UnfinishedWork
     from kvmha.tools.pacemaker.cib import Document
 
@@ -52,7 +54,7 @@ TYPED = re.compile(rf"[;\n] ?{UNCHANGED}| \({UNCHANGED}\)|{UNCHANGED}; ")
 LONGEST_WORD = 200
 """Of a name, and of the details, in a task."""
 
-RESULTS = {0: tasks.DONE, 2: tasks.REFUSED, 130: tasks.INTERRUPTED}
+RESULTS: dict[int, TaskResult] = {0: tasks.DONE, 2: tasks.REFUSED, 130: tasks.INTERRUPTED}
 
 
 class UnfinishedError(CommandError):
@@ -159,7 +161,7 @@ class Operation:
         if self._outer is not None:
             self._outer.release(name)
 
-    def _claim(self, guests: tuple[str, ...], kind: str, wait_s: float, say: progress.Say) -> None:
+    def _claim(self, guests: tuple[str, ...], kind: ClaimKind, wait_s: float, say: progress.Say) -> None:
         task = self._top._task
         host = self._access.host
         claim = Claim(
@@ -198,7 +200,7 @@ class Operation:
                 if not may_be_unknown and not isinstance(error, PermissionError):
                     raise
                 self._may_write = False
-            result = tasks.FAILED
+            result: TaskResult = tasks.FAILED
             try:
                 yield
                 result = tasks.DONE if self._task.result == tasks.RUNNING else self._task.result
@@ -234,7 +236,7 @@ class Operation:
         finally:
             progress.clear_bar()
 
-    def _end_task(self, result: str) -> None:
+    def _end_task(self, result: TaskResult) -> None:
         # A timer that finds its guest claimed comes back.
         if self._may_write and (self._is_written or self._task.user != tasks.TIMER):
             remedy = hide_logins(self.remedy) if self.has_changed and result != tasks.DONE else ""
@@ -276,7 +278,7 @@ def operate(
     host: Host,
     verb: str,
     *guests: str,
-    kind: str = CHANGE,
+    kind: ClaimKind = CHANGE,
     details: str = "",
     remedy: str = SAME_COMMAND,
     is_dry_run: bool = False,

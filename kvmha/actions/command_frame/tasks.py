@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
@@ -31,14 +31,15 @@ MOST_TASKS = 1000
 TIMER = "timer"
 """The user of background work."""
 
-RUNNING = "running"
-DONE = "done"
-REFUSED = "refused"
-FAILED = "failed"
-UNFINISHED = "unfinished"
-INTERRUPTED = "interrupted"
-KILLED = "killed"
-NODE_DIED = "node died"
+TaskResult = Literal["running", "done", "refused", "failed", "unfinished", "interrupted", "killed", "node died"]
+RUNNING: Final = "running"
+DONE: Final = "done"
+REFUSED: Final = "refused"
+FAILED: Final = "failed"
+UNFINISHED: Final = "unfinished"
+INTERRUPTED: Final = "interrupted"
+KILLED: Final = "killed"
+NODE_DIED: Final = "node died"
 
 
 class Task(Record):
@@ -54,7 +55,7 @@ class Task(Record):
     pid: int
     started_at: float
     ended_at: float | None = None
-    result: str = RUNNING
+    result: TaskResult = RUNNING
     remedy: str = ""
     """How to go on, if it has left something unfinished."""
 

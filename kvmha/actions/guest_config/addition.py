@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.actions.guest_config import libvirt_domains
 from kvmha.nodes import own_name
@@ -15,12 +15,14 @@ if TYPE_CHECKING:
     from kvmha.actions.guest_config.guest_store import GuestStore
     from kvmha.tools.libvirt.definitions import KeptDomain
 
+AdditionResult = Literal["added", "changed", "unchanged"]
+
 
 class Addition(Record):
     """A guest that was added; in a dry run, one that would be."""
 
     guest: str
-    result: str
+    result: AdditionResult
     """added, changed or unchanged."""
     node: str = ""
     """Where it runs; empty if it does not, and in a dry run."""
@@ -55,7 +57,7 @@ def add_planned(
         options.report(
             f"{name}: this is the cluster's name for {planned.definition.name} (give name= to choose another)"
         )
-    result = "unchanged" if not is_changed else "added" if planned.previous is None else "changed"
+    result: AdditionResult = "unchanged" if not is_changed else "added" if planned.previous is None else "changed"
     addition = Addition(guest=name, result=result, completed=planned.notes if result == "added" else ())
     if not operation.proceed(by_transaction=True):
         if domain is not None and domain.is_persistent:

@@ -77,7 +77,8 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
 def _without_emptied(guest: Guest, assignments: Collection[str]) -> Guest:
     for field, *inner in assigned_places(assignment for assignment in assignments if assignment in EMPTIED):
         group = getattr(guest, field)
-        guest = guest.replace(**{field: group.replace(**{inner[0]: None}) if inner and group else None})
+        emptied: Any = group.replace(**{inner[0]: None}) if inner and group else None
+        guest = guest.replace(**{field: emptied})
     return guest
 
 

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from kvmha.actions.guest_config.change import GuestChange
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.host import Host
+    from kvmha.policy.claims import ClaimKind
     from kvmha.tools.pacemaker.cib import Document
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -302,7 +303,7 @@ def claim_guests(
     host: Host,
     options: ChangeOptions,
     *names: str,
-    kind: str = CHANGE,
+    kind: ClaimKind = CHANGE,
     details: str = "",
     remedy: str = SAME_COMMAND,
     order: str = "",

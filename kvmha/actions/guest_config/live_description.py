@@ -79,7 +79,7 @@ def describe(host: Host, live: Cib) -> ClusterDescription:
     values = {**defaults(CLUSTER), "cluster": live.properties.get("cluster-name", ""), "nodes": ()}
     empty: ClusterDescription = build_record(values, CLUSTER, ClusterDescription)
     guests = [resource for resource in live.primitives() if resource.agent == GUEST_AGENT]
-    used = {
+    used: dict[str, Any] = {
         field: Counter(guest.params.get(name, "") for guest in guests).most_common(1)[0][0]
         for field, name in MIGRATION_PARAMETERS.items()
         if guests

@@ -8,7 +8,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.progress import Progress
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from kvmha.actions.images.node_copies import NodeImages
     from kvmha.host import Host
 
+ImageResult = Literal["added", "copied", "unchanged", "removed"]
+
 CHECK_TIMEOUT_S = 600.0
 
 
@@ -52,7 +54,7 @@ class ImageChange(Record):
     """What became of an image; in a dry run, what would. Of a download or an upload it knows no kind and no digest."""
 
     image: ListedImage
-    result: str
+    result: ImageResult
     """added, copied (to nodes that lacked it), unchanged or removed."""
 
 
@@ -109,7 +111,7 @@ class _Addition:
         else:
             image = self._receive(answers, image)
         lacking = [node for node, each in answers.items() if each.lacks(image) and not each.error]
-        result = "added" if known is None else "copied" if lacking else "unchanged"
+        result: ImageResult = "added" if known is None else "copied" if lacking else "unchanged"
         for node in inventory.list_offline(self._store.status):
             self._report(f"{image.name}: {node} is offline, and fetches the image when it is back")
         if lacking and self._operation.proceed():

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools.drbd_storage import DrbdStorage
@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from kvmha.actions.pools.storage import PoolStorage
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.host import Host
+    from kvmha.record import FieldOf
     from kvmha.tools.pacemaker.cib import Cib, Element
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -195,12 +196,12 @@ class ClusterPools:
         self.storage(disk.pool).make(disk, node)
         return self.update(disk, state=MADE) if disk.state == MAKING else disk
 
-    def update(self, disk: PoolDisk, **changes: object) -> PoolDisk:
+    def update(self, disk: PoolDisk, **changes: FieldOf[PoolDisk]) -> PoolDisk:
         """Change fields of a disk's record in a transaction of its own."""
         cib.apply_edit(self.host, lambda root: self.edit(root, disk, **changes))
         return self.disks[disk.name]
 
-    def edit(self, root: Element, disk: PoolDisk, **changes: object) -> None:
+    def edit(self, root: Element, disk: PoolDisk, **changes: FieldOf[PoolDisk]) -> None:
         """Change fields of a disk's record within a transaction."""
         now = pool_disks.read(cib.read_records(root)).get(disk.name)
         if now is None or now.id != disk.id:
@@ -211,7 +212,8 @@ class ClusterPools:
     def hand_over(self, root: Element, disk: PoolDisk, *, is_finished: bool = True) -> None:
         """Give a disk to its guest, in the transaction that writes it into the definition."""
         self.storage(disk.pool).settle(root, disk)
-        self.edit(root, disk, state=READY, unused_since=0.0, **({"work": ""} if is_finished else {}))
+        ended: dict[str, Any] = {"work": ""} if is_finished else {}
+        self.edit(root, disk, state=READY, unused_since=0.0, **ended)
 
     def give_up(self, root: Element, disk: PoolDisk) -> None:
         """Begin the seven days of a disk, in the transaction after which no definition names it."""

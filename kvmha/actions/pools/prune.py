@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from kvmha.actions.pools.cluster_pools import ClusterPools
     from kvmha.policy.pool_users import DiskUsers
     from kvmha.policy.pools import PoolDisk
+    from kvmha.record import FieldOf
     from kvmha.tools.pacemaker.cib import Cib, Element
 
 
@@ -125,7 +126,7 @@ class Prune:
         self.deleted.append(disk.name)
         pools.report(f"{disk.name}: {'would be deleted' if self._is_dry_run else 'deleted'} ({what})")
 
-    def _change(self, disk: PoolDisk, seen: Cib, **changes: object) -> None:
+    def _change(self, disk: PoolDisk, seen: Cib, **changes: FieldOf[PoolDisk]) -> None:
         """Change a record, if neither it nor anything that could name its disk has changed since it was looked at."""
 
         def edit(root: Element) -> None:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
     from kvmha.actions.pools.cluster_pools import ClusterPools
     from kvmha.policy.pools import PoolDisk
+    from kvmha.policy.repair_plan import RepairVerdict
     from kvmha.tools.block.lvm import Volume
     from kvmha.tools.pacemaker.cib import Element
 
@@ -83,7 +84,8 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
         finally:
             if is_background and not operation.has_changed:
                 operation.drop_task()
-        made, waiting = (tuple(name for each in repairs for name in each.list_names(kind)) for kind in (MAKE, WAIT))
+        made = tuple(name for each in repairs for name in each.list_names(MAKE))
+        waiting = tuple(name for each in repairs for name in each.list_names(WAIT))
         if is_dry_run:
             for name in made:
                 pools.report(f"{name}: would get a replica on {node}")
@@ -141,7 +143,7 @@ class _PoolRepair:
             except CommandError as error:
                 raise UserError(f"pool {storage.pool.name}: {error}") from None
 
-    def list_names(self, verdict: str) -> list[str]:
+    def list_names(self, verdict: RepairVerdict) -> list[str]:
         """Return the disks with a verdict, in the order of the plan."""
         return [name for name, its in self._verdicts.items() if its == verdict]
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from kvmha.host import Host
-    from kvmha.policy.split_brain import SplitReplica
+    from kvmha.policy.split_brain import DataRelation, SplitReplica
 
 
 def describe_replica(host: Host, resource: str, *, asks_peers: bool, warn: Callable[[str], None]) -> dict[str, object]:
@@ -47,7 +47,7 @@ def describe_replica(host: Host, resource: str, *, asks_peers: bool, warn: Calla
     }
 
 
-def _warnings(host: Host, local: local_replica.LocalReplica, relations: dict[str, str]) -> list[str]:
+def _warnings(host: Host, local: local_replica.LocalReplica, relations: dict[str, DataRelation]) -> list[str]:
     warnings = []
     for name, relation in sorted(relations.items()):
         if relation == split_brain.PARTED:

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.data_loss import DataLoss
+    from kvmha.policy.replica import DiskState
     from kvmha.tools.drbd.generation import Generation
 
 
@@ -60,12 +61,12 @@ def _make_replica(resource: str, by_peer: dict[str, tuple[Generation, ...]]) -> 
 
 
 def _make_peer(name: str, generations: tuple[Generation, ...]) -> Peer:
-    disks = (OUTDATED if each.is_peer_outdated else UNKNOWN for each in generations)
+    disks: list[DiskState] = [OUTDATED if each.is_peer_outdated else UNKNOWN for each in generations]
     volumes = tuple(PeerVolume(number=number, disk=disk) for number, disk in enumerate(disks))
     return Peer(name=name, connection="Connecting", volumes=volumes)
 
 
-def _name_disk(volume: Generation) -> str:
+def _name_disk(volume: Generation) -> DiskState:
     if not volume.is_consistent:
         return INCONSISTENT
     return UP_TO_DATE if volume.was_up_to_date else OUTDATED

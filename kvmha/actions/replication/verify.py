@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from kvmha.actions.replication import replica_checks, resync, storage_report
 from kvmha.actions.replication.storage_report import StorageCheck
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.replica import Replica
 
-ESTABLISHED = "Established"
+ESTABLISHED: Final = "Established"
 """DRBD's state of an idle replication."""
 
 QUERY_TIMEOUT_S = 60.0

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from kvmha.actions.sandbox.copy_group import GuestCopy
     from kvmha.actions.sandbox.copy_network import ProofNetwork
     from kvmha.host import Host
+    from kvmha.policy.backup_records import ProofState
     from kvmha.policy.guest import GuestIdentity
     from kvmha.tools.libvirt import Libvirt
     from kvmha.tools.libvirt.statistics import DomainStatistics
@@ -36,7 +37,7 @@ STILL = (3, 7)
 class BootResult(Record):
     """What came of a start."""
 
-    state: str
+    state: ProofState
     at: float
     """When that was seen, by the monotonic clock."""
     message: str = ""

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.facts import Facts
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import GuestProtection, ProtectionStatus
+    from kvmha.policy.protection.records import Level
 
 POINT = "check"
 
@@ -187,7 +188,7 @@ def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> Protec
         remedy = advise(CHECK, f"lists {len(steps)} steps")
     elif age and not any("--publish" in each.words for each in remedies_of(remedy)):
         remedy += "; nodes report each hour, and " + advise(CHECK, "asks them now")
-    level = BAD if _is_bad(finding) else REDUCED
+    level: Level = BAD if _is_bad(finding) else REDUCED
     doubt = ", in the worst case" if finding.is_assumed else ""
     message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
     guests = tuple(guest.name for guest in snapshot.guests if guest.name in finding.subjects)

@@ -59,7 +59,8 @@ if TYPE_CHECKING:
     from kvmha.policy.claims import Claim
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.protection.records import NodeLoss
+    from kvmha.policy.protection.records import Level, NodeLoss
+    from kvmha.policy.replica import HealthLevel
     from kvmha.policy.run_state import LibvirtAnswers
     from kvmha.tools.pacemaker.cib import Cib
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -346,7 +347,7 @@ def _local_drbd(host: Host) -> tuple[ProtectionPoint, ...]:
         return (ProtectionPoint(name="drbd here", level=UNKNOWN, said=f"DRBD does not answer: {error}"),)
     except OSError as error:
         return (ProtectionPoint(name="drbd here", level=UNKNOWN, said=lasting_file.describe_error(error)),)
-    levels = {"well": WELL, "reduced": REDUCED, "failed": BAD}
+    levels: dict[HealthLevel, Level] = {"well": WELL, "reduced": REDUCED, "failed": BAD}
     reduced = [redundancy for redundancy in local if redundancy.level != "well"]
     if local and not reduced:
         message = f"{format_count(len(local), 'resource')}, all replicas up to date"

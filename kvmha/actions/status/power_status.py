@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from kvmha.cluster.state.cluster_source import Source
     from kvmha.host import Host
+    from kvmha.policy.protection.records import Level
     from kvmha.policy.shutdown import UpsState
     from kvmha.tools.pacemaker.cib import Cib, Element
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -44,7 +45,7 @@ def gather_points(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
     )
 
 
-def _point(level: str, text: str, remedy: str = "", guests: Iterable[str] = ()) -> ProtectionPoint:
+def _point(level: Level, text: str, remedy: str = "", guests: Iterable[str] = ()) -> ProtectionPoint:
     return ProtectionPoint(name="power", level=level, said=text, remedy=remedy, guests=tuple(guests))
 
 

@@ -7,7 +7,7 @@ Unknown.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from kvmha.cluster.facts.records import DESCRIPTION, Facts
 from kvmha.record import MESSAGE_AS_SAID, Record
@@ -18,15 +18,16 @@ if TYPE_CHECKING:
     from typing import Union
 
     from kvmha.cluster.facts.ring import Ring
+    from kvmha.policy.failover import Severity
     from kvmha.policy.node_facts import NodeFacts
     from kvmha.policy.timing import Recovery
 
     RuleResult = Union["Problem", "Unknown"]
 
-ERROR = "error"
-WARNING = "warning"
-NOTE = "note"
-SEVERITIES = (ERROR, WARNING, NOTE)
+ERROR: Final = "error"
+WARNING: Final = "warning"
+NOTE: Final = "note"
+SEVERITIES: tuple[Severity, ...] = (ERROR, WARNING, NOTE)
 """Error: guests, data or the cluster will be lost. Warning: it hurts when something else fails. Note: good to know."""
 
 RING = "corosync.conf"
@@ -61,7 +62,7 @@ class Rule(Record):
     """One thing that is checked."""
 
     id: str
-    severity: str
+    severity: Severity
     area: str
     looks_at: str
     why: str
@@ -76,7 +77,7 @@ class Finding(Record):
     """A problem, with the rule that found it."""
 
     rule: str
-    severity: str
+    severity: Severity
     area: str
     subjects: tuple[str, ...]
     """What it is about; several subjects with the same problem are one finding."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.failover_timeline import Moment
 from kvmha.record import MESSAGE_AS_SAID, Record
@@ -50,11 +50,12 @@ FAILS_FENCING_THERE = "fence devices there"
 
 # How a drill ended: as it should; an invariant did not hold; the cluster was not well again in time; somebody ended
 # it; or it could not be carried out.
-PASSED = "passed"
-BROKEN = "broken"
-LATE = "late"
-ABORTED = "aborted"
-ERROR = "error"
+DrillResult = Literal["passed", "broken", "late", "aborted", "error"]
+PASSED: Final = "passed"
+BROKEN: Final = "broken"
+LATE: Final = "late"
+ABORTED: Final = "aborted"
+ERROR: Final = "error"
 
 NODE_LOSS_DRILLS = frozenset(
     {
@@ -247,7 +248,7 @@ class Outcome(Record):
     begun_at: float
     """Seconds since the epoch."""
     struck_at: float | None
-    result: str
+    result: DrillResult
     message: str
     expected: Prediction
     gates: tuple[tuple[str, bool, str], ...] = ()

@@ -7,7 +7,7 @@ record without a runner tells what to revert.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha import system_log
 from kvmha.cluster.downtime.drill_records import DrillOrder, Outcome
@@ -32,13 +32,14 @@ ENVIRONMENT_MARK = "KVMHA_DRILL"
 """In the environment of the commands of ours that a drill starts: its id. They outlive their runner."""
 
 # The steps: nothing done yet; it may be done; it is done; it is undone; all is written down.
-PLANNED = "planned"
-STRIKING = "striking"
-STRUCK = "struck"
-UNDONE = "undone"
-OVER = "over"
+DrillStep = Literal["planned", "striking", "struck", "undone", "over"]
+PLANNED: Final = "planned"
+STRIKING: Final = "striking"
+STRUCK: Final = "struck"
+UNDONE: Final = "undone"
+OVER: Final = "over"
 
-UNFINISHED = (STRIKING, STRUCK)
+UNFINISHED: tuple[DrillStep, ...] = (STRIKING, STRUCK)
 
 MAX_DRILLS = 500
 
@@ -61,7 +62,7 @@ def file_path(drill_id: str, suffix: str = "json") -> str:
     return f"{FOLDER}/{drill_id}.{suffix}"
 
 
-def record_step(host: Host, drill_id: str, state: str, order: DrillOrder, *, pid: int = 0) -> None:
+def record_step(host: Host, drill_id: str, state: DrillStep, order: DrillOrder, *, pid: int = 0) -> None:
     """Record a drill's progress durably. Raises OSError: a drill that cannot be recorded is not run."""
     values = {"id": drill_id, "state": state, "at": host.wall_clock(), "pid": pid, "order": plain(order)}
     if state in UNFINISHED:

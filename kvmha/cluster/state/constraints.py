@@ -18,6 +18,7 @@ from kvmha.tools.pacemaker.cib import Rule
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from kvmha.policy.cluster_snapshot import ResourceRole
     from kvmha.tools.pacemaker.cib import Cib, Expression, Location
 
     Attributes = Mapping[str, Mapping[str, str]]
@@ -68,7 +69,7 @@ class ConstraintReader:
                     yield from (self._preference(each, name, node, score, rule.role, disk) for name in names)
 
     def _preference(
-        self, each: Location, name: str, node: str, score: int, role: str = "", disk: str = ""
+        self, each: Location, name: str, node: str, score: int, role: ResourceRole = "", disk: str = ""
     ) -> LocationScore:
         return LocationScore(id=each.id, resource=name, node=node, score=score, role=role or each.role, disk=disk)
 

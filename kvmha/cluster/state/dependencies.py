@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from kvmha.cluster.facts.ties import PROMOTE, START
 from kvmha.tools.pacemaker.cib import is_true
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.facts.ties import Ties
     from kvmha.tools.pacemaker.cib import Cib, Element, Resource
 
-PROMOTED = "Promoted"
+PROMOTED: Final = "Promoted"
 
 
 class Dependencies:

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.facts.records import FenceDevice
     from kvmha.host import Host
     from kvmha.policy.fencing_levels import Level
+    from kvmha.policy.fencing_proof import TrialState
     from kvmha.policy.level_proofs import LevelProof
     from kvmha.policy.level_tests import LevelTest
     from kvmha.tools.fencing.fence_agent import Metadata
@@ -331,7 +332,7 @@ def _try_path(
     action = fence_agent.probe_action(known)
     values = fence_agent.build_options(params, known, action=action, target=path.target)
     seconds: list[float] = []
-    state = FAILED
+    state: TrialState = FAILED
     for _ in range(count):
         began = host.now()
         try:
@@ -358,7 +359,7 @@ def _failed_trial(host: Host, path: FencePath, message: str) -> FenceTrial:
     return _new_trial(host, path, FAILED).replace(said=message)
 
 
-def _new_trial(host: Host, path: FencePath, state: str) -> FenceTrial:
+def _new_trial(host: Host, path: FencePath, state: TrialState) -> FenceTrial:
     return FenceTrial(
         device=path.device, target=path.target, node=path.node, options=path.options, at=host.wall_clock(), state=state
     )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENT, GUEST_AGENTS, PRIMARY_AGENT
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from kvmha.cluster.facts import Facts
     from kvmha.cluster.facts.records import GuestFacts
+    from kvmha.policy.cluster_snapshot import ResourceKind, ShownRole
     from kvmha.tools.pacemaker.cib import Cib, Resource
     from kvmha.tools.pacemaker.cib.node_status import OperationResult
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
@@ -118,7 +119,7 @@ def _resource(
         is_clone=_is_cloned(cib, resource),
         parent=resource.parent,
         **_requirements(cib, resource, full, dependencies),
-        target_role=full.meta.get("target-role", "Started"),
+        target_role=cast("ShownRole", full.meta.get("target-role", "Started")),
         is_at_other_site=full.meta.get(kept_stopped.LEAVING, "").startswith(kept_stopped.SITE),
         priority=numbers["priority"],
         stickiness=numbers["resource-stickiness"],
@@ -161,11 +162,11 @@ def _requirements(cib: Cib, resource: Resource, full: Resource, dependencies: De
     }
 
 
-def resource_kind(agent: str) -> str:
+def resource_kind(agent: str) -> ResourceKind:
     """Return what a resource is, by its agent."""
     if agent.startswith("stonith:"):
         return cluster_snapshot.FENCING
-    kinds = {
+    kinds: dict[ResourceKind, tuple[str, ...]] = {
         cluster_snapshot.GUEST: GUEST_AGENTS,
         cluster_snapshot.ADDRESS: ADDRESS_AGENTS,
         cluster_snapshot.REPLICA: DRBD_AGENTS,

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.whatif.events import Event
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.failover import FailoverOutlook
+    from kvmha.policy.failover import FailoverOutlook, Severity
     from kvmha.policy.whatif_answer import Phase
     from kvmha.tools.pacemaker.cib import Element
 
@@ -264,7 +264,7 @@ def _link_cautions(phase: Sequence[Event], snapshot: ClusterSnapshot, before: tu
         left = events.remaining_links(node, (*before, *struck), snapshot)
         if left is None:
             message = "unknown whether another link is left (no corosync.conf)"
-            severity = WARNING
+            severity: Severity = WARNING
         elif left:
             message = f"{len(left)} more left, corosync switches over and nothing moves"
             severity = NOTE

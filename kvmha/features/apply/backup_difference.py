@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.tools.pacemaker.cib import Cib
+    from kvmha.tools.pacemaker.cib.difference import DifferenceAct
 
 
 def find_difference(wanted: ClusterDescription, live: Cib) -> Difference | None:
@@ -37,7 +38,7 @@ def find_difference(wanted: ClusterDescription, live: Cib) -> Difference | None:
     if not changes:
         return None
     item = Item(id="backup", kind="backup", title="settings of backups", fields=after or before)
-    act = CHANGE if before and after else MAKE if after else REMOVE
+    act: DifferenceAct = CHANGE if before and after else MAKE if after else REMOVE
     return Difference(act=act, item=item, live_id=item.id if before else "", fields=changes, kept=())
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import UserError
@@ -51,9 +51,10 @@ cat {AUTHORITY} | tell authority
     cat {CERTIFICATE}; }} | tell certificate
 """
 
-BARE = "bare"
-MEMBER = "member"
-FOREIGN = "foreign"
+HostState = Literal["bare", "member", "foreign"]
+BARE: Final = "bare"
+MEMBER: Final = "member"
+FOREIGN: Final = "foreign"
 
 
 class HostSurvey(Record):
@@ -93,7 +94,7 @@ class HostSurvey(Record):
         """The name of its cluster."""
         return self.ring.section("totem").value("cluster_name")
 
-    def state(self, cluster: str) -> str:
+    def state(self, cluster: str) -> HostState:
         """Return what it is to that cluster. A BARE host has no cluster, or only Debian's untouched placeholder."""
         if not self.conf or self.is_conf_of_package:
             return FOREIGN if self.is_in_use else BARE

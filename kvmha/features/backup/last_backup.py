@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from kvmha.features.backup.schedule import MakeBackup
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings
+    from kvmha.policy.claims import ClaimKind
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
     from kvmha.policy.stored_backups import Backup
     from kvmha.tools.pacemaker.cib import Document, Element
@@ -233,7 +234,7 @@ def give_back_here(host: Host, guest: str) -> None:
             leaving.resume()
 
 
-def _make_when_idle(host: Host, guest: str, make: MakeBackup, kind: str, say: Say) -> BackupOutcome:
+def _make_when_idle(host: Host, guest: str, make: MakeBackup, kind: ClaimKind, say: Say) -> BackupOutcome:
     if not node_work.is_idle(host):
         say(f"{guest}: waiting for the end of other backup work on {own_name(host)}")
     return schedule.make_backup(host, guest, schedule.RunOrder(make=make, kind=kind, wait_s=WAIT_LIMIT_S), say)

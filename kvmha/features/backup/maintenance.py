@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.actions.backup_store import cluster_records, repository, store
 from kvmha.actions.backup_store.catalog import TAGS, Catalog
@@ -25,7 +25,9 @@ if TYPE_CHECKING:
     from kvmha.actions.command_frame.progress import Say
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
+    from kvmha.policy.backup_records import UpkeepRecord
     from kvmha.policy.stored_backups import Backup
+    from kvmha.record import FieldOf
     from kvmha.tools.restic import Restic
 
 LOCK = "/run/kvmha/backup-upkeep.lock"
@@ -73,7 +75,7 @@ class Maintenance:
         """Return what is known of the backups now; None if none are set up."""
         return cluster_records.read(self.host)
 
-    def record(self, **fields: object) -> None:
+    def record(self, **fields: FieldOf[UpkeepRecord]) -> None:
         """Change these fields of the maintenance's record."""
         cluster_records.record_maintenance(self.host, **fields)
 
@@ -107,7 +109,8 @@ class Maintenance:
                     self._copy_offsite(known, watch)
                 else:
                     self._remove_old(known, is_offsite=is_offsite)
-                self.record(**{task: begun})
+                done: dict[str, Any] = {task: begun}
+                self.record(**done)
             except (CommandError, UserError, OSError) as error:
                 failures.append(f"{_find_address(known, task)}: {error}")
                 yield MaintenanceProblem(address=_find_address(known, task), message=str(error))

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from kvmha.actions.command_frame.progress import Say
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
+    from kvmha.policy.claims import ClaimKind
 
     MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]
 
@@ -55,7 +56,7 @@ class RunOrder(Record):
     """How a backup is asked for."""
 
     make: MakeBackup
-    kind: str = READ
+    kind: ClaimKind = READ
     """Of its claim."""
     override: bool = False
     """It goes on from backups that this cluster did not make."""

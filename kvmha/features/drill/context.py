@@ -12,7 +12,8 @@ from kvmha.record import Record
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from kvmha.cluster.downtime.drill_records import Breach, DrillOrder, Prediction
+    from kvmha.cluster.downtime.drill_records import Breach, DrillOrder, DrillResult, Prediction
+    from kvmha.cluster.downtime.drill_store import DrillStep
     from kvmha.cluster.downtime.write_check import WriteService
     from kvmha.features.drill.cluster_watch import ClusterNames, ClusterWatch
     from kvmha.features.drill.evaluation import Baseline
@@ -46,7 +47,7 @@ class DrillInputs(Record):
 class DrillStopped(Exception):
     """The drill ends early, for a reason."""
 
-    def __init__(self, result: str, message: str) -> None:
+    def __init__(self, result: DrillResult, message: str) -> None:
         super().__init__(message)
         self.result = result
 
@@ -85,7 +86,7 @@ class DrillContext:
         """The process of our own command that is under way; 0 for none."""
         self._print_message = print_message
 
-    def record_step(self, state: str) -> None:
+    def record_step(self, state: DrillStep) -> None:
         """Record the drill's progress on disk. Raises OSError."""
         import os
 

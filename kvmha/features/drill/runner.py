@@ -37,6 +37,7 @@ from kvmha.tools.network.service_clients import Clients
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from kvmha.cluster.downtime.drill_records import DrillResult
     from kvmha.features.drill.evaluation import Baseline
     from kvmha.host import Host
 
@@ -126,7 +127,7 @@ class DrillRunner:
 
     # ------------------------------------------------------------ the parts
 
-    def _make_outcome(self, result: str, message: str, offsets: dict[str, float]) -> Outcome:
+    def _make_outcome(self, result: DrillResult, message: str, offsets: dict[str, float]) -> Outcome:
         context = self.context
         stalls = self.context.clients.stalls
         return Outcome(
@@ -180,9 +181,9 @@ class DrillRunner:
             )
         return evaluation.take_baseline(self.host, watcher.status, watcher, tuple(self.inputs.uuids))
 
-    def _inject_and_recover(self) -> tuple[str, str]:
+    def _inject_and_recover(self) -> tuple[DrillResult, str]:
         """Inject the fault, wait, revert it, and wait for the recovery; return the result and a message."""
-        result = ""
+        result: DrillResult = ERROR
         message = ""
         trouble = ""
         try:
@@ -214,7 +215,7 @@ class DrillRunner:
             message = f"{INTERRUPTED} while the cluster recovered"
         return result, message
 
-    def _inject_and_wait(self) -> tuple[str, str]:
+    def _inject_and_wait(self) -> tuple[DrillResult, str]:
         try:
             self._level_check.start_test()
             self._inject()

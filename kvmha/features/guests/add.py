@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.actions.admission import definition, libvirt_access, node_objections, safety
 from kvmha.actions.command_frame.frame import UnfinishedError
@@ -41,7 +41,7 @@ class Move(Record):
     """A definition that was moved into the cluster, or out of it, while its guest ran."""
 
     guest: str
-    result: str
+    result: Literal["changed", "unchanged"]
     """changed or unchanged."""
     proof: Proof | None = None
     """None if nothing was changed."""

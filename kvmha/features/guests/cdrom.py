@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import functools
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.images import catalog, node_copies
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.domain.drives import Drive
 
+MediumResult = Literal["inserted", "ejected", "unchanged", "waiting"]
+
 
 class MediumChange(Record):
     """What a command has done with a drive; in a dry run, what it would do."""
@@ -36,7 +38,7 @@ class MediumChange(Record):
     """Its target; empty for a guest without one."""
     source: str
     """The path of its medium; empty for none."""
-    result: str
+    result: MediumResult
     """inserted, ejected or unchanged; waiting if it holds from the guest's next start on."""
     boot_once: bool = False
 
@@ -75,7 +77,7 @@ def change_medium(
         running = _find_drive(guest.running_xml, target)
         is_behind = bool(guest.node) and (_differs(running, path) if running is not None else bool(path))
         obstacle = _change_running(guest, target, path, is_forced=is_forced) if is_behind else ""
-        result = "unchanged" if not (is_changed or is_behind) else "inserted" if path else "ejected"
+        result: MediumResult = "unchanged" if not (is_changed or is_behind) else "inserted" if path else "ejected"
         outcome = MediumChange(guest=name, drive=target, source=path, result=result, boot_once=boots_once)
         _report(guest, outcome, obstacle)
         return outcome.replace(result="waiting") if obstacle else outcome

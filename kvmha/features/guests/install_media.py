@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config.guest_store import query_cluster
@@ -34,7 +34,7 @@ ROLES = {"iso": "installer", "drivers": "drivers"}
 def resolve_names(store: GuestStore, new: NewGuest) -> NewGuest:
     """Return a guest with paths in place of the names of images. Raises UserError."""
     here = safety.own_node(store.host, store.status)
-    paths = {}
+    paths: dict[str, Any] = {}
     for field in ("image", *ROLES):
         value: str = getattr(new, field)
         if value and catalog.is_meant(store.host, store.live.records, value):
@@ -93,7 +93,8 @@ def copy_files(store: GuestStore, new: NewGuest, fields: Iterable[str]) -> NewGu
             # An earlier attempt has left it, perhaps of another file; adding refuses that if it is still in use.
             with contextlib.suppress(UserError):
                 remove_image(host, order.name, options)
-        new = new.replace(**{field: add_image(host, order, options).image.path})
+        copy: dict[str, Any] = {field: add_image(host, order, options).image.path}
+        new = new.replace(**copy)
     return new
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import change, guest_ports
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.domain.interfaces import Interface, Port
 
+InterfaceResult = Literal["added", "changed", "removed", "unchanged", "waiting"]
+
 MODELS = ("virtio", "e1000e", "e1000", "rtl8139", "vmxnet3")
 
 POLL_S = 0.2
@@ -46,7 +48,7 @@ class InterfaceChange(Record):
     mac: str
     bridge: str
     vlan: int
-    result: str
+    result: InterfaceResult
     """added, changed, removed or unchanged; waiting if it holds from the guest's next start on."""
 
 
@@ -267,7 +269,7 @@ def _cut_link(guest: LiveGuest, mac: str) -> str:
     return ", so its link is set down"
 
 
-def _report(guest: LiveGuest, own: Interface, result: str, obstacle: str) -> InterfaceChange:
+def _report(guest: LiveGuest, own: Interface, result: InterfaceResult, obstacle: str) -> InterfaceChange:
     what = f"interface {own.mac} on {own.place}"
     if obstacle:
         guest.report_waiting(f"{'would have' if guest.options.is_dry_run else 'has'} the {what}", obstacle)

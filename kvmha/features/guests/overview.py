@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal, cast
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.host import Host
+    from kvmha.policy.run_state import RunState
     from kvmha.tools.pacemaker.cib import Resource
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
@@ -51,7 +52,7 @@ class GuestOverview(Record):
     changed_on: str = ""
     waiting: tuple[str, ...] = ()
     """What differs while it runs, and holds from its next start on."""
-    run_state: str = ""
+    run_state: RunState | Literal[""] = ""
     """What it does, in a word of policy.run_state: a guest whose ``state`` is running may be paused, or lost."""
     remark: str = ""
 
@@ -128,8 +129,8 @@ def _overview(guest: Resource, stored: Mapping[str, StoredDefinition], status: C
     )
 
 
-def _with_run_state(guest: GuestOverview, states: Mapping[str, tuple[str, str]]) -> GuestOverview:
-    state, remark = states.get(guest.name, (guest.state, ""))
+def _with_run_state(guest: GuestOverview, states: Mapping[str, tuple[RunState, str]]) -> GuestOverview:
+    state, remark = states.get(guest.name, (cast("RunState", guest.state), ""))
     return guest.replace(run_state=state, remark=remark)
 
 

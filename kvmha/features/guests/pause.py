@@ -5,7 +5,7 @@ Invariant: a pause never makes the cluster restart the guest, and no guest is re
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame.frame import operate
@@ -34,7 +34,7 @@ class PauseChange(Record):
     """What became of a guest; in a dry run, what would."""
 
     guest: str
-    result: str
+    result: Literal["paused", "resumed", "unchanged"]
     """paused, resumed or unchanged."""
     node: str
 

@@ -7,7 +7,7 @@ the guest's end is no failure, and its agent still proves that it is absent.
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.actions.admission import room_check, safety
 from kvmha.actions.command_frame import guest_watch, unfinished
@@ -36,15 +36,17 @@ if TYPE_CHECKING:
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
     from kvmha.host import Host
+    from kvmha.policy.claims import ClaimKind
     from kvmha.policy.cluster_snapshot import Resource
     from kvmha.tools.pacemaker.cib import Document, Element
     from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
-STOPPING = "Stopping"
-MIGRATING = "Migrating"
+STOPPING: Final = "Stopping"
+MIGRATING: Final = "Migrating"
 
-REFUSED = "refused"
-FAILED = "failed"
+PowerResult = Literal["started", "stopped", "restarted", "cleared", "unchanged", "refused", "failed"]
+REFUSED: Final = "refused"
+FAILED: Final = "failed"
 
 REMEDIES = {
     "start": "the cluster goes on starting it; " + advise("kvmha guest stop {guest}", "stops it"),
@@ -65,7 +67,7 @@ class PowerChange(Record):
     """What became of a guest; in a dry run, what would."""
 
     guest: str
-    result: str
+    result: PowerResult
     """started, stopped, restarted, cleared (of its failures) or unchanged; among several also REFUSED or FAILED."""
     node: str = ""
     """Where it runs now."""
@@ -99,7 +101,7 @@ def switch_guests(
         try:
             yield switch_guest(host, name, verb, options, is_forced=is_forced, along=names)
         except (UserError, CommandError) as error:
-            result = REFUSED if isinstance(error, UserError) else FAILED
+            result: PowerResult = REFUSED if isinstance(error, UserError) else FAILED
             yield PowerChange(guest=name, result=result, error=f"{name}: {str(error).removeprefix(f'{name}: ')}")
 
 
@@ -107,7 +109,7 @@ def switch_guest(
     host: Host, name: str, verb: str, options: ChangeOptions, *, is_forced: bool = False, along: Collection[str] = ()
 ) -> PowerChange:
     """Start, stop or restart a guest; the guests ``along`` may do so with it. Raises UserError, CommandError."""
-    kind = STOP if verb == "stop" else CONTROL
+    kind: ClaimKind = STOP if verb == "stop" else CONTROL
     remedy = REMEDIES[verb].format(guest=name)
     with claim_guests(host, options, name, kind=kind, details="--force" if is_forced else "", remedy=remedy) as (
         operation,
@@ -166,7 +168,7 @@ class GuestPower:
         choose_disks = self._check_left_disks()
         failed = failures.list_failed(self._live, self._store.status, name)
         is_running = self._seen is not None and bool(self._nodes) and self._is_wanted and not self._seen.pending
-        result = "started" if not is_running else "cleared" if failed else "unchanged"
+        result: PowerResult = "started" if not is_running else "cleared" if failed else "unchanged"
         if not self._operation.proceed(by_transaction=True):
             return PowerChange(guest=name, result=result, node=self._node)
         if choose_disks is not None:
@@ -190,7 +192,7 @@ class GuestPower:
             self._check_others(self._live.edited(self._keep_stopped), "stops")
         is_changed = bool(self._nodes) or self._live.edited(self._keep_stopped).text != cib.format_tree(self._live.root)
         has_failed = name in failures.list_failed(self._live, self._store.status, name)
-        result = "stopped" if is_changed else "cleared" if has_failed else "unchanged"
+        result: PowerResult = "stopped" if is_changed else "cleared" if has_failed else "unchanged"
         change = PowerChange(guest=name, result=result, stopped_on=self._node)
         if result == "unchanged" or not self._operation.proceed(by_transaction=True):
             return change

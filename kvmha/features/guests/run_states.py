@@ -17,12 +17,13 @@ from kvmha.tools.pacemaker.cib import guest_order, node_status
 
 if TYPE_CHECKING:
     from kvmha.host import Host
+    from kvmha.policy.run_state import RunState
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
 def gather_run_states(
     host: Host, live: cib.Document, status: ClusterStatus, *, only: str = ""
-) -> dict[str, tuple[str, str]]:
+) -> dict[str, tuple[RunState, str]]:
     """Return each guest's run state with its reason; with ``only``, libvirt is asked on that guest's node alone."""
     answers = NodeDomains().query(host, live.records, status, only=only)
     remarks: dict[str, list[tuple[str, str]]] = {}
@@ -31,7 +32,7 @@ def gather_run_states(
     migrations = find_failed_migrations(node_status.operation_results(live.root))
     after = guest_order.read_after(live.records)
     lost = {node.name for node in status.nodes if not node.is_online}
-    states = {}
+    states: dict[str, tuple[RunState, str]] = {}
     for seen in (each for each in status.resources if each.agent.replace("::", ":") in GUEST_AGENTS):
         guest = run_state.ClusterGuest(
             name=seen.name,

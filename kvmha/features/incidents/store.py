@@ -6,7 +6,7 @@ The coordinator writes a report and gives it to all nodes that are online, so th
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.cluster.downtime.drill_records import Recovery
 from kvmha.errors import UserError
@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from kvmha.host import Host
+    from kvmha.policy.protection.records import Level
 
 FOLDERS = ("/var/lib/kvmha/incidents", "/run/kvmha/incidents")
 """The second one is in memory: it is used where nothing can be written to the first, as on a full disk."""
@@ -62,7 +63,7 @@ class Incident(Record):
     """Seconds of each part of a failover, by its name."""
     savings: tuple[str, ...] = ()
     """What would have made it shorter."""
-    level: str = ""
+    level: Level | Literal[""] = ""
     """Of the cluster's protection, when the report was written."""
     points: tuple[ProtectionPoint, ...] = ()
     """What was not safe then."""

@@ -146,8 +146,8 @@ class HistoryCollector:
         for resource, totals in migrations.items():
             for result in RESULTS:
                 samples.add("kvmha_migrations_total", totals.results.get(result, 0), resource, result)
-            for result, count in migration_checks.read(host, resource).items():
-                samples.add("kvmha_migration_checks_total", count, resource, result)
+            for ending, count in migration_checks.read(host, resource).items():
+                samples.add("kvmha_migration_checks_total", count, resource, ending)
             samples.add("kvmha_migration_bytes_total", totals.sent_bytes, resource)
             samples.add("kvmha_migration_throttled_seconds_total", totals.throttled_s, resource)
             samples.add("kvmha_migration_tcp_segments_total", totals.sent_segments, resource)

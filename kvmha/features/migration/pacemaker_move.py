@@ -6,7 +6,7 @@ is under way it stays: without it Pacemaker would stop a guest that is half over
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.errors import UserError
@@ -20,17 +20,20 @@ from kvmha.tools.pacemaker.cib import disk_records, move_constraint, node_status
 
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
+    from kvmha.policy.guest import StateReason
     from kvmha.tools.libvirt import Libvirt, Progress
     from kvmha.tools.pacemaker.cib import Element
 
-WAITING = "waiting"
-MOVING = "moving"
-MOVED = "moved"
-STAYED = "stayed"
-RESTARTED = "restarted"
-NOWHERE = "nowhere"
-LATE = "late"
-FINAL_STATES = (MOVED, STAYED, RESTARTED, NOWHERE, LATE)
+
+MoveState = Literal["waiting", "moving", "moved", "stayed", "restarted", "nowhere", "late"]
+WAITING: Final = "waiting"
+MOVING: Final = "moving"
+MOVED: Final = "moved"
+STAYED: Final = "stayed"
+RESTARTED: Final = "restarted"
+NOWHERE: Final = "nowhere"
+LATE: Final = "late"
+FINAL_STATES: tuple[MoveState, ...] = (MOVED, STAYED, RESTARTED, NOWHERE, LATE)
 
 ABORTED = "aborted by the operator"
 
@@ -53,7 +56,7 @@ REASON_TIMEOUT_S = 10.0
 CLEANUP_TIMEOUT_S = 60.0
 """Seconds to clear a failure, with the cluster's new probes of the guest."""
 
-LIVE_ARRIVAL_REASONS = ("migrated", "post-copy", "migration canceled")
+LIVE_ARRIVAL_REASONS: tuple[StateReason, ...] = ("migrated", "post-copy", "migration canceled")
 """libvirt's reasons for the running state of a guest that migrated live."""
 
 
@@ -63,7 +66,7 @@ class Result(Record):
     guest: str
     source: str
     target: str
-    result: str
+    result: MoveState
     """One of FINAL_STATES."""
     seconds: float
     downtime_ms: int | None
@@ -126,7 +129,7 @@ class PacemakerMove:
         self._stopped_s = stopped_s
         self.has_copied_disks = stopped_s is not None
         """The disks of the source have other names, so the guest cannot start there again."""
-        self.state = WAITING
+        self.state: MoveState = WAITING
         self.progress: Progress | None = None
         self.reason = ""
         self._source_libvirt = guest.reusable_libvirt(self.source)
@@ -352,7 +355,7 @@ class PacemakerMove:
         except (CommandError, OSError):
             return ""
 
-    def _arrival_state(self) -> str:
+    def _arrival_state(self) -> MoveState:
         """Return MOVED for a guest that arrived live, RESTARTED for one that was booted on the target."""
         try:
             domain = self._target_libvirt.domain(self.guest.identity)
@@ -377,7 +380,7 @@ class PacemakerMove:
             return False
         return (domain.seen.state, domain.seen.reason) not in (("paused", "starting up"), ("paused", "migration"))
 
-    def _set_final_state(self, state: str) -> bool:
+    def _set_final_state(self, state: MoveState) -> bool:
         self._ended_at = self.host.now()
         self.state = state
         return True

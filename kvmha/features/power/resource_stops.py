@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from kvmha.actions.guest_data.running_guest import RunningGuest
 from kvmha.cluster.facts.records import DRBD_AGENTS
@@ -27,7 +27,7 @@ STEP_LIMIT_S = 300.0
 STALL_S = 30.0
 """Seconds for which the cluster may do nothing, as after a failed fencing, before a node calls the agents itself."""
 
-PROMOTED = ("Promoted", "Master")
+PROMOTED: Final = ("Promoted", "Master")
 
 
 class ResourceStops:

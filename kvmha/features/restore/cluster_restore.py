@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.actions.backup_store.stored_guest import read_priority, sort_for_arrival
 from kvmha.actions.guest_config import guest_fields
@@ -34,15 +34,16 @@ if TYPE_CHECKING:
 ALL = "all"
 """What messages call the guests together."""
 
-FAILED = "failed"
-LEFT_OUT = "left out"
+RestoreResult = Literal["added", "changed", "unchanged", "failed", "left out"]
+FAILED: Final = "failed"
+LEFT_OUT: Final = "left out"
 
 
 class GuestOutcome(Record):
     """What has become of one guest; in a dry run, what would."""
 
     guest: str
-    result: str
+    result: RestoreResult
     """added, unchanged, failed or left out."""
     backup: Backup | None = None
     node: str = ""

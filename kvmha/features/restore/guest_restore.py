@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
     from kvmha.features.restore.stored_cluster import StoredCluster
     from kvmha.policy.stored_backups import Backup
+    from kvmha.record import FieldOf
     from kvmha.tools.pacemaker.cib import Element
 
 WORK = "restore"
@@ -101,7 +102,7 @@ class RestoredGuest(Record):
     """What is not as it was."""
 
 
-def parse_order(subject: str, arguments: Iterable[str], **more: object) -> RestoreOrder:
+def parse_order(subject: str, arguments: Iterable[str], **more: FieldOf[RestoreOrder]) -> RestoreOrder:
     """Return the order of ``field=value`` arguments; ``subject`` is the name in messages. Raises UserError."""
     values, fields = guest_fields.split_arguments(subject, arguments, ("pool", "network"))
     networks = guest_networks.parse_networks(subject, values.get("network", ""))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha import system_log
 from kvmha.actions.command_frame import guest_watch
@@ -23,9 +23,10 @@ if TYPE_CHECKING:
     from kvmha.policy.site import SiteSettings
 
 # Why a guest was started, as the hook is told.
-SWITCH = "switch"
-LOST = "lost"
-BACK = "back"
+ArrivalReason = Literal["switch", "lost", "back"]
+SWITCH: Final = "switch"
+LOST: Final = "lost"
+BACK: Final = "back"
 
 HOOK_TIMEOUT_S = 60.0
 
@@ -74,7 +75,7 @@ def wait_for_arrival(
     guest: str,
     wait_for_start: Callable[[str], str],
     *,
-    reason: str,
+    reason: ArrivalReason,
     probe: str,
     wait_s: float,
     say: Callable[[str], None],

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from kvmha.features.site.standby import Standby
     from kvmha.policy.site import Replica, SiteState
     from kvmha.policy.site_messages import HomeGuest, Request
+    from kvmha.record import FieldOf
 
 TIMEOUT_S = 20.0
 
@@ -57,7 +58,7 @@ def answer_watch(standby: Standby, request: Request) -> Reply:
     )
 
 
-def _record(standby: Standby, seen: Replica, **changes: object) -> None:
+def _record(standby: Standby, seen: Replica, **changes: FieldOf[Replica]) -> None:
     """Change a record unless its switch has gone on since it was seen, and tell people of a new double run."""
     guest = seen.guest
     is_news = False

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
     from kvmha.actions.command_frame.progress import Say
     from kvmha.host import Host
+    from kvmha.policy.claims import ClaimKind
 
 WORK = {"site": "another command works on its site replica", "home": "an earlier step is under way"}
 """By the word that the name of a lock begins with, what it means that the lock is held."""
@@ -23,7 +24,7 @@ def claim_guest(
     host: Host,
     verb: str,
     guest: str,
-    kind: str,
+    kind: ClaimKind,
     *,
     side: str,
     nodes: Sequence[str],

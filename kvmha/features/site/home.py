@@ -23,8 +23,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from kvmha.features.site.home_cluster import HomeCluster
+    from kvmha.policy.claims import ClaimKind
     from kvmha.policy.site_messages import Arrival, HomeGuest
     from kvmha.policy.site_switch import Absence, Taken
+    from kvmha.record import FieldOf
 
 HOLD_WAIT_S = 3600.0
 """A step whose command was killed at the standby goes on here; its repetition waits for it."""
@@ -51,7 +53,7 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
 
 
 @contextlib.contextmanager
-def _step(home: HomeCluster, verb: str, taken: Taken, kind: str = CHANGE) -> Iterator[None]:
+def _step(home: HomeCluster, verb: str, taken: Taken, kind: ClaimKind = CHANGE) -> Iterator[None]:
     with home.hold(verb, taken.guest, kind, wait_s=HOLD_WAIT_S):
         try:
             yield
@@ -59,7 +61,7 @@ def _step(home: HomeCluster, verb: str, taken: Taken, kind: str = CHANGE) -> Ite
             raise UserError(about(taken.guest, f"refused by {home.name}: {error}")) from None
 
 
-def _update(home: HomeCluster, taken: Taken, **changes: object) -> Absence:
+def _update(home: HomeCluster, taken: Taken, **changes: FieldOf[Absence]) -> Absence:
     """Change a guest's record. Raises TurnError unless it is still away in that turn."""
 
     def change(absence: Absence, _is_held: bool) -> Absence:

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.host import Host
+    from kvmha.policy.claims import ClaimKind
     from kvmha.policy.site_messages import Arrival
     from kvmha.tools.pacemaker.cib import Document, Element
 
@@ -200,7 +201,7 @@ class HomeCluster:
             self.alert(stopped, with_remedy(f"{stopped}: {self.standby} has taken it{why}; it is stopped here", remedy))
 
     def hold(
-        self, verb: str, guest: str, kind: str, *, wait_s: float = 0.0, is_background: bool = False
+        self, verb: str, guest: str, kind: ClaimKind, *, wait_s: float = 0.0, is_background: bool = False
     ) -> AbstractContextManager[None]:
         """Be the only step of a switch that works on a guest. Raises HeldError after that many seconds."""
         nodes = safety.list_online(safety.query_status(self.host))

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.features.site.home_cluster import HomeCluster
+    from kvmha.features.site.pull_round import PullResult
     from kvmha.policy.site_messages import HomeGuest
     from kvmha.policy.stored_backups import Backup
 
@@ -91,14 +92,14 @@ def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[Ho
         yield PullOutcome(guest=name, result=result, message=message.removeprefix(f"{name}: "))
 
 
-def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_real: bool) -> tuple[str, str]:
+def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_real: bool) -> tuple[PullResult, str]:
     host = cluster.host
     guest = cluster.find(taken)
     if guest is None or is_over(guest.absence, taken.turn) or not guest.absence.is_kept:
         return LEFT, "left alone: a switch is under way, or kvmha site watch has not backed up its disks yet"
     if problem := describe_other_name(cluster, guest):
         return FAILED, problem
-    result = CURRENT
+    result: PullResult = CURRENT
     message = f"{cluster.standby} has no newer backup of it"
     copy_at = guest.absence.copy_at
     newest = find_newest(there, guest, host.wall_clock())

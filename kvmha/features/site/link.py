@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.cluster.description import parsers
 from kvmha.errors import UserError
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
     from kvmha.features.site.standby import Standby
     from kvmha.host import Host
+    from kvmha.tools.ssh import Unreached
 
 COMMAND = ("kvmha", "site", "answer")
 
@@ -35,7 +36,7 @@ MOST_HOSTS = 32
 JITTER_S = 2.0
 """Is added to a measured clock, so that not each measurement changes the record."""
 
-ANSWERS = "answers"
+ANSWERS: Final = "answers"
 
 
 class SiteError(CommandError):
@@ -50,7 +51,7 @@ class Contact(Record):
     """What came of asking one host."""
 
     host: str
-    state: str
+    state: Unreached | Literal["answers"]
     """ANSWERS, also with an error, or what ``ssh.judge_unreached`` says."""
     problem: str = ""
     reply: Reply | None = None
@@ -183,8 +184,9 @@ def record_clock(standby: Standby) -> None:
     state = standby.read_state()
     if ahead_s is not None and ahead_s > state.pull.clock_ahead_s:
         latest = max((replica.at for replica in state.replicas.values()), default=0.0)
-        changes = {"clock_ahead_s": ahead_s + JITTER_S, "ahead_at": max(latest, state.pull.ahead_at)}
-        standby.change_state(lambda each: each.replace(pull=each.pull.replace(**changes)))
+        margin_s = ahead_s + JITTER_S
+        at = max(latest, state.pull.ahead_at)
+        standby.change_state(lambda each: each.replace(pull=each.pull.replace(clock_ahead_s=margin_s, ahead_at=at)))
 
 
 def refuse_alive(link: Link, say: Callable[[str], None], remedy: str) -> None:

@@ -8,7 +8,7 @@ are recorded only by an update that has found them unchanged, and is not interru
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.actions.backup_store.differences import Comparison, write_differences
 from kvmha.errors import UserError
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from kvmha.policy.pulled_backups import DiskChange
     from kvmha.policy.site import Replica
     from kvmha.policy.stored_backups import Backup
+    from kvmha.record import FieldOf
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.restic import Restic
 
@@ -100,8 +101,9 @@ class DiskUpdate:
         uuid = format_uuid(new) or replica.uuid
         now = self._standby.host.wall_clock()
         is_all_written = self._is_base_known and not self._kept
+        compared: dict[str, Any] = {"compared_at": now, "part_compared_at": now, "damage": ""} if is_all_written else {}
         self._record(
-            **({"compared_at": now, "part_compared_at": now, "damage": ""} if is_all_written else {}),
+            **compared,
             disks=disks,
             marks=self._read_marks(replica.replace(disks=disks)),
             backup=new.id,
@@ -121,7 +123,7 @@ class DiskUpdate:
     def _open_by_name(self, name: str) -> Disk:
         return self._standby.open_disk(next(disk for disk in list_disks(self._replica) if disk.name == name))
 
-    def _record(self, **changes: object) -> None:
+    def _record(self, **changes: FieldOf[Replica]) -> None:
         self._replica = self._standby.update(self._replica.guest, **changes)
 
     def _write(self) -> None:

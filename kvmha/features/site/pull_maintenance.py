@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha import alert
 from kvmha.features.backup import machine_backup
@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.features.site.standby import Standby
+    from kvmha.policy.backup_records import UpkeepRecord
     from kvmha.policy.site import Replica, SiteState
+    from kvmha.record import FieldOf
     from kvmha.tools.restic import Restic
 
 
@@ -90,8 +92,10 @@ class _MachineMaintenance(Maintenance):
         stored_at = max(pulled_at, now - now % RETRY_S) if has_guests else pulled_at
         return ClusterBackups(settings=self._standby.backup, upkeep=state.pull.upkeep, pulled=kept, pulled_at=stored_at)
 
-    def record(self, **fields: object) -> None:
-        short = {key: it[: site_pull.FAILURE_LIMIT] if isinstance(it, str) else it for key, it in fields.items()}
+    def record(self, **fields: FieldOf[UpkeepRecord]) -> None:
+        short: dict[str, Any] = {
+            key: it[: site_pull.FAILURE_LIMIT] if isinstance(it, str) else it for key, it in fields.items()
+        }
         self._standby.change_state(
             lambda state: state.replace(pull=state.pull.replace(upkeep=state.pull.upkeep.replace(**short)))
         )

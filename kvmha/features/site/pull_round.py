@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from kvmha.actions.backup_store import catalog, differences
 from kvmha.actions.backup_store.repository import refuse_missing_programs
@@ -30,11 +30,14 @@ if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.features.site.standby import Standby
     from kvmha.policy.site import SiteState
+    from kvmha.record import FieldOf
 
-UPDATED = "updated"
-CURRENT = "current"
-LEFT = "left"
-FAILED = "failed"
+
+PullResult = Literal["updated", "current", "left", "failed"]
+UPDATED: Final = "updated"
+CURRENT: Final = "current"
+LEFT: Final = "left"
+FAILED: Final = "failed"
 
 STALE_S = 60.0
 """After so long the other site's backups are listed again."""
@@ -46,7 +49,7 @@ class PullOutcome(Record):
     """What a pull has done with a guest, or in a dry run would do."""
 
     guest: str
-    result: str
+    result: PullResult
     message: str
     obstacle: str = ""
 
@@ -323,7 +326,7 @@ class PullRound:
         if replica is not None and replica.state in (REPLICA, TAKING):
             self._update(replica, **site_pull.note_failure(replica, reason, self._host.wall_clock()))
 
-    def _update(self, replica: Replica, **changes: object) -> None:
+    def _update(self, replica: Replica, **changes: FieldOf[Replica]) -> None:
         """Change a record, unless it is so already: a cluster decides anew after each change."""
         if replica.replace(**changes) != replica:
             self._standby.update(replica.guest, **changes)
@@ -363,7 +366,7 @@ class PullRound:
         message = (
             f"its site replica has backup {replica.backup} now" if is_updated else "its site replica is up to date"
         )
-        result = FAILED if warning else UPDATED if is_updated else CURRENT
+        result: PullResult = FAILED if warning else UPDATED if is_updated else CURRENT
         return PullOutcome(guest=guest, result=result, message=warning or message, obstacle=obstacle)
 
     def _plan_replica(self, guest: str) -> Replica:
@@ -377,7 +380,7 @@ class PullRound:
             raise UserError(site_pull.format_same_uuid(same, guest))
         return Replica(guest=guest, uuid=uuid, first_at=self._host.wall_clock())
 
-    def _describe(self, guest: str) -> dict[str, object]:
+    def _describe(self, guest: str) -> dict[str, Any]:
         """Return the fields of a replica that tell how its home backs it up."""
         backups = site_pull.list_counting(self._puller.guests.get(guest, []), self._host.wall_clock())
         fields: dict[str, object] = {"change_rate": site_pull.find_change_rate(backups)}

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.actions.command_frame.frame import Operation
+    from kvmha.features.site.pull_round import PullResult
     from kvmha.features.site.standby import Standby
 
 
@@ -34,7 +35,7 @@ def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome
         yield from PullRound(standby, is_due=True).run(operation)
     except FAILURES as error:
         state = standby.read_state()
-        result = FAILED if state.replicas or not state.moved else LEFT
+        result: PullResult = FAILED if state.replicas or not state.moved else LEFT
         yield PullOutcome(guest=standby.settings.of or "", result=result, message=f"not pulled: {error}")
     if operation.proceed(by_transaction=True):
         link.record_clock(standby)

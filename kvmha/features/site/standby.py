@@ -21,8 +21,10 @@ if TYPE_CHECKING:
     from kvmha.actions.backup_store.stored_guest import StoredGuest
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings
+    from kvmha.policy.claims import ClaimKind
     from kvmha.policy.site import Replica, ReplicaDisk, SiteSettings, SiteState
     from kvmha.policy.stored_backups import Backup
+    from kvmha.record import FieldOf
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.restic import Restic
 
@@ -62,7 +64,7 @@ class Standby(abc.ABC):
         """Write a whole record."""
         self.change_state(lambda state: state.replace(replicas={**state.replicas, replica.guest: replica}))
 
-    def update(self, guest: str, **changes: object) -> Replica:
+    def update(self, guest: str, **changes: FieldOf[Replica]) -> Replica:
         """Change fields of a guest's record, and return it."""
 
         def change(state: SiteState) -> SiteState:
@@ -71,7 +73,7 @@ class Standby(abc.ABC):
         self.change_state(change)
         return self.find(guest)
 
-    def update_moved(self, guest: str, **changes: object) -> None:
+    def update_moved(self, guest: str, **changes: FieldOf[Replica]) -> None:
         """Change fields of the record of a guest that stays here for good, if there still is one."""
 
         def change(state: SiteState) -> SiteState:
@@ -89,7 +91,7 @@ class Standby(abc.ABC):
         self.change_state(change)
 
     def hold(
-        self, guest: str, kind: str = READ, *, wait_s: float = 0.0, meanwhile: Callable[[], None] = lambda: None
+        self, guest: str, kind: ClaimKind = READ, *, wait_s: float = 0.0, meanwhile: Callable[[], None] = lambda: None
     ) -> AbstractContextManager[None]:
         """Be the only command of this site that works on a replica. Raises HeldError after that many seconds.
 

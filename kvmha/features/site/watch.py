@@ -77,9 +77,10 @@ def query_standby(host: Host, watch: Watch, say: Callable[[str], None], *, is_dr
     errors = [site_switch.format_refusal(watch.standby, refusal)] if refusal else []
     if not is_dry_run:
         now = round(host.wall_clock())
-        times = {"answered_at": now if replies else known.answered_at, "first_at": known.first_at or now}
+        answered_at = now if replies else known.answered_at
+        watch = watch.replace(taken=taken, refusal=refusal, answered_at=answered_at, first_at=known.first_at or now)
         try:
-            _write_watch(host, watch.replace(taken=taken, refusal=refusal, **times), before)
+            _write_watch(host, watch, before)
         except OSError as error:
             # The cluster and the other nodes can still stop the guests.
             errors.append(f"{WATCH}: cannot be written: {error.strerror}")

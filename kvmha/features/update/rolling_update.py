@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha import alert
 from kvmha.actions.command_frame.frame import operate
@@ -32,16 +32,19 @@ if TYPE_CHECKING:
     from kvmha.policy.update_plan import NodeUpdatePlan
 
 # How an update ends well on this node; PLANNED is the end of a dry run.
-UP_TO_DATE = "up-to-date"
-PLANNED = "planned"
-FINISHED = "finished"
-PAUSED = "paused"
-HANDED_OVER = "handed-over"
+UpdateEnding = Literal[
+    "up-to-date", "planned", "finished", "paused", "handed-over", "refused", "stopped", "interrupted"
+]
+UP_TO_DATE: Final = "up-to-date"
+PLANNED: Final = "planned"
+FINISHED: Final = "finished"
+PAUSED: Final = "paused"
+HANDED_OVER: Final = "handed-over"
 
 # How it ends otherwise: before any node was begun, after that, or by a signal.
-REFUSED = "refused"
-STOPPED = "stopped"
-INTERRUPTED = "interrupted"
+REFUSED: Final = "refused"
+STOPPED: Final = "stopped"
+INTERRUPTED: Final = "interrupted"
 
 EXIT_CODES = {STOPPED: 1, REFUSED: 2, INTERRUPTED: 130}
 """By ending; all others have 0."""
@@ -69,7 +72,7 @@ class UpdateRequest(Record):
 class UpdateResult(Record):
     """How an update has ended on this node."""
 
-    ending: str
+    ending: UpdateEnding
     message: str = ""
     run: UpdateRun | None = None
     """None if no node has anything to install."""
@@ -229,7 +232,7 @@ class RollingUpdate:
         names = [first.node] if self.request.pauses else [first.node, *later]
         return UpdateResult(ending=PLANNED, message=f"would update {', then '.join(names)}", run=run)
 
-    def _describe_stop(self, ending: str, reason: str, run: UpdateRun) -> UpdateResult:
+    def _describe_stop(self, ending: UpdateEnding, reason: str, run: UpdateRun) -> UpdateResult:
         if self.request.is_dry_run:
             return UpdateResult(ending=ending, message=f"update would stop: {reason}", run=run)
         state = node_membership.describe_safe_state(self.access, run)

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 
     from kvmha.features.migration.supervision import Reporter
     from kvmha.nodes.access import NodeAccess
+    from kvmha.policy.update_run import UpdatePhase
     from kvmha.tools.network.service_clients import ProbeTarget
 
 DISKS_INTERVAL_S = 10.0
@@ -136,7 +137,7 @@ class UpdateRunner:
         self._save(run)
         self._report(f"{node.node}: done after {format_duration(now - node.began_at)}")
 
-    def _find_phase(self, node: NodeUpdate) -> str:
+    def _find_phase(self, node: NodeUpdate) -> UpdatePhase:
         """Return the phase with which a node goes on: it may have joined the cluster since the run has stopped."""
         if node.phase not in (INSTALLING, REBOOTING):
             return node.phase

@@ -22,8 +22,14 @@ from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan, plan_los
 from kvmha.policy.replica import UP_TO_DATE
 from kvmha.record import Record
 
-ADMIT = "admit"
-REFUSE = "refuse"
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Final, Literal
+
+    AdmissionAct = Literal["admit", "refuse"]
+
+ADMIT: Final = "admit"
+REFUSE: Final = "refuse"
 
 N_PLUS_ONE = "n-plus-one"
 """The code of the reason that a plan which held is destroyed."""
@@ -34,7 +40,7 @@ SEARCH_STEPS = 4000
 class Admission(Record):
     """The answer. ``reasons`` are those against it, also where it is admitted in spite of them."""
 
-    act: str
+    act: AdmissionAct
     """admit or refuse."""
     reasons: tuple[PlacementReason, ...] = ()
     repairs: tuple[tuple[str, ...], ...] = ()

@@ -26,6 +26,8 @@ from kvmha.remedy import advise
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from kvmha.policy.protection.records import Level
+
 
 def judge_disks(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
     """Say which DRBD resources lack a second replica that is up to date, if the cluster has any."""
@@ -46,7 +48,7 @@ def judge_disks(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
             where = f"on {well[0]} alone" if well else "nowhere"
             lacking.append((BAD if not well else REDUCED, f"{disk} is up to date {where}"))
     if lacking:
-        level = BAD if any(severity == BAD for severity, _ in lacking) else REDUCED
+        level: Level = BAD if any(severity == BAD for severity, _ in lacking) else REDUCED
         message = "; ".join(message for _, message in lacking)
         remedy = advise("kvmha drbd status", "shows the replicas")
         yield ProtectionPoint(name="disks", level=level, said=message, remedy=remedy)
@@ -99,7 +101,7 @@ def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Prote
     )
     if problems:
         is_bad = any(place.damage for place in places) or not all(each.is_well or each.is_missing for each in states)
-        level = BAD if is_bad else REDUCED
+        level: Level = BAD if is_bad else REDUCED
         yield ProtectionPoint(
             name="backup",
             level=level,

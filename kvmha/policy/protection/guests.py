@@ -26,11 +26,12 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from kvmha.policy.cluster_snapshot import Resource
+    from kvmha.policy.run_state import RunState
     from kvmha.policy.stopped_resources import StoppedResource
 
 
 def judge_guests(
-    snapshot: ClusterSnapshot, down: Sequence[StoppedResource], states: Mapping[str, tuple[str, str]]
+    snapshot: ClusterSnapshot, down: Sequence[StoppedResource], states: Mapping[str, tuple[RunState, str]]
 ) -> tuple[GuestProtection, ...]:
     """Return the protection of each guest; ``states`` has its run state and the remark on that."""
     failovers = {
@@ -88,7 +89,7 @@ def _is_lost(snapshot: ClusterSnapshot, guest: Resource) -> bool:
     return bool(guest.nodes) and not any(stopped_resources.is_running_on(snapshot, name) for name in guest.nodes)
 
 
-def _with_run_state(guest: GuestProtection, state: str, remark: str, *, is_blocked: bool) -> GuestProtection:
+def _with_run_state(guest: GuestProtection, state: RunState, remark: str, *, is_blocked: bool) -> GuestProtection:
     guest = guest.replace(run_state=state, remark=remark)
     if state not in (run_state.TWICE, run_state.GONE) and not (state == run_state.BLOCKED and is_blocked):
         return guest

@@ -26,6 +26,8 @@ from kvmha.remedy import advise, join, with_condition, with_remedy
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from kvmha.policy.protection.records import Level
+
 
 CLUSTER_SWITCHES = {
     "maintenance-mode": "no guest is monitored or recovered",
@@ -85,7 +87,7 @@ def judge_nodes(snapshot: ClusterSnapshot) -> ProtectionPoint:
             remedies[-1] = with_condition(stopped_resources.AFTER_DELAY, remedies[-1])
     if not problems:
         return ProtectionPoint(name="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
-    level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED
+    level: Level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED
     point = ProtectionPoint(name="nodes", level=level, said=", ".join(problems), remedy=join("; ", remedies))
     missing = _awaited_nodes(snapshot)
     if not missing:
@@ -167,7 +169,7 @@ def _judge_votes(snapshot: ClusterSnapshot) -> ProtectionPoint:
         return ProtectionPoint(
             name="quorum", level=WELL, said=verdict.said[0] + margin, summary=f"it has {votes}{margin}"
         )
-    level = REDUCED if len(online) < len(settings.voters) or verdict.fatal else WELL
+    level: Level = REDUCED if len(online) < len(settings.voters) or verdict.fatal else WELL
     return ProtectionPoint(name="quorum", level=level, said="; ".join(verdict.said))
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy import (
     run_state,
@@ -14,13 +14,15 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from kvmha.policy.pool_state import PoolState
+    from kvmha.policy.run_state import RunState
     from kvmha.policy.site_status import SiteStatus
 
 
-WELL = "well"
-REDUCED = "reduced"
-BAD = "bad"
-UNKNOWN = "unknown"
+Level = Literal["well", "reduced", "bad", "unknown"]
+WELL: Final = "well"
+REDUCED: Final = "reduced"
+BAD: Final = "bad"
+UNKNOWN: Final = "unknown"
 
 ROOM = "room"
 
@@ -32,7 +34,7 @@ class ProtectionPoint(Record):
     """One thing that protection consists of."""
 
     name: str
-    level: str
+    level: Level
     said: str
     remedy: str = ""
     """What to do, or which command tells more; empty if all is well, or if the sentence says it itself."""
@@ -69,7 +71,7 @@ class GuestProtection(Record):
     """What the time is counted to, or why there is none; of a guest that does not run, the reason."""
     wait: str = ""
     """How much of that time it waits for which guests of its field ``after``."""
-    run_state: str = ""
+    run_state: RunState | Literal[""] = ""
     """What it does, in a word of policy.run_state: a guest whose ``state`` is running may be paused, or frozen."""
     remark: str = ""
     """Why that is its run state, or what else its monitor says."""
@@ -88,7 +90,7 @@ class NodeLoss(Record):
     """A node that is lost, or that the cluster has fenced a short while ago."""
 
     node: str
-    level: str
+    level: Level
     said: str
     fenced_at: float | None = None
     """None while it is not fenced."""
@@ -114,7 +116,7 @@ class ProtectionStatus(Record):
     losses: tuple[NodeLoss, ...] = ()
 
     @property
-    def level(self) -> str:
+    def level(self) -> Level:
         """The worst of all points; what is unknown counts as reduced."""
         levels = {point.level for point in self.points}
         return BAD if BAD in levels else REDUCED if levels & {REDUCED, UNKNOWN} else WELL

@@ -31,6 +31,7 @@ from kvmha.remedy import advise, join, with_remedy
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from kvmha.policy.protection.records import Level
     from kvmha.policy.stopped_resources import StoppedResource
 
 
@@ -46,7 +47,8 @@ def judge_room(snapshot: ClusterSnapshot, losses: int) -> ProtectionPoint:
             name=ROOM, level=BAD, said=short[0].said, remedy=_advise_move(snapshot, guests), guests=guests
         )
     plans = placement.n_plus_one(snapshot, losses)
-    level = {True: WELL, False: BAD, None: UNKNOWN}[plans.holds]
+    levels: dict[bool | None, Level] = {True: WELL, False: BAD, None: UNKNOWN}
+    level = levels[plans.holds]
     remedy = "set memory for nodes and guests in cluster.yaml (or hv_memory)" if level == UNKNOWN else ""
     stranded = _select_guests(snapshot, (each.guest for plan in plans.plans for each in plan.stranded))
     remedy = manual_bans.find_remedy(snapshot, stranded) or remedy
@@ -128,7 +130,7 @@ def judge_resources(snapshot: ClusterSnapshot, down: tuple[StoppedResource, ...]
     if not staying:
         yield point.replace(summary=f"about to start: {format_first_three([resource.name for resource in down])}")
         return
-    level = BAD if any(resource.code == stopped_resources.DOWN for resource in down) else REDUCED
+    level: Level = BAD if any(resource.code == stopped_resources.DOWN for resource in down) else REDUCED
     hold = stopped_resources.find_hold(snapshot, staying[0].name)
     remedy = hold.remedy if hold else manual_bans.find_remedy(snapshot, [staying[0].name])
     remedy = remedy or advise(f"kvmha log --guest {staying[0].name}", "shows its last actions")

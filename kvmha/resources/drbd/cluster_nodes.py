@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.ocf.agent import Agent
+    from kvmha.policy.cluster_snapshot import ShownRole
     from kvmha.policy.peer_data import PeerDataAccount
     from kvmha.policy.replica import Replica
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
@@ -28,7 +29,7 @@ STATUS = "status"
 RECENT_S = 8.0
 """Seconds for which one answer may serve all replicas; less than from one monitor to the next."""
 
-PROMOTED_ROLES = ("Promoted", "Master")
+PROMOTED_ROLES: tuple[ShownRole, ...] = ("Promoted", "Master")
 """What crm_mon calls a promoted instance; the second before Pacemaker 2.1."""
 
 
@@ -110,7 +111,7 @@ def nodes_in_status(
             is_online=node.is_online,
             is_unclean=node.is_unclean or _is_being_fenced(status, node.name),
             is_promoted=node.name in promoted,
-            word=node.attributes.get(notice_attribute(resource), ""),
+            word=node.attributes.get(notice_attribute(resource), ""),  # type: ignore[arg-type]
             fenced=_fenced_at(status, node.name),
             has_score=any(_is_score(node.attributes.get(name, "")) for name in score_names(agent, resource)),
         )

@@ -20,10 +20,11 @@ from kvmha.tools.drbd import commands
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import Optional
+    from typing import Any, Literal, Optional
 
     from kvmha.host import Host
     from kvmha.ocf.agent import Agent
+    from kvmha.policy.dual_primary_rules import MigrationSide
     from kvmha.policy.peer_data import NodeView
     from kvmha.policy.replica import Peer, Replica
 
@@ -44,7 +45,7 @@ def is_marked(host: Host, resource: str) -> bool:
     return host.may_exist(dual_primary_mark(resource))
 
 
-def migration_side(host: Host, resource: str) -> str:
+def migration_side(host: Host, resource: str) -> MigrationSide | Literal[""]:
     """Return this node's side of a migration, SOURCE or TARGET; empty if it has none."""
     return _parse_mark(host, resource)[0]
 
@@ -118,7 +119,7 @@ def _forbid(agent: Agent, replica: Replica) -> None:
         agent.host.run(*commands.connect_argv(replica.resource, configuration=conf), timeout=limit, ok=None)
 
 
-def _allow(agent: Agent, replica: Replica, peer: Peer, side: str) -> None:
+def _allow(agent: Agent, replica: Replica, peer: Peer, side: MigrationSide) -> None:
     name = peer.name if len(replica.peers) > 1 else ""
     argv = commands.two_primaries_argv(replica.resource, peer=name, allowed=True, configuration=agent.param("drbdconf"))
     agent.host.write(dual_primary_mark(replica.resource), f"{side} {agent.host.now():.1f}\n", mode=0o600)
@@ -170,10 +171,10 @@ def _read_mark(host: Host, resource: str) -> str:
         return ""
 
 
-def _parse_mark(host: Host, resource: str) -> tuple[str, float]:
+def _parse_mark(host: Host, resource: str) -> tuple[MigrationSide | Literal[""], float]:
     """Return this node's side of a migration and the age of its mark in seconds; an empty side if there is no mark."""
     try:
-        fields = host.read(dual_primary_mark(resource)).split()
+        fields: list[Any] = host.read(dual_primary_mark(resource)).split()
     except FileNotFoundError:
         return "", 0.0
     except OSError:

@@ -11,7 +11,10 @@ from kvmha.resources.drbd import lasting_file
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Any
+
     from kvmha.host import Host
+    from kvmha.policy.replica import DrbdRole
 
 FOLDER = "/var/lib/kvmha/drbd"
 
@@ -46,12 +49,12 @@ def try_to_read(host: Host, resource: str) -> tuple[PeerDataAccount, str]:
 def parse(text: str) -> PeerDataAccount:
     """Return the knowledge in lines such as ``peer n2 equal Primary 1795404733.4 0 0``; other lines are ignored."""
     life = ""
-    role = "Unknown"
+    role: DrbdRole = "Unknown"
     since = 0.0
     accepted = 0.0
     peers = []
     for line in text.split("\n"):
-        fields = line.split()
+        fields: list[Any] = line.split()
         if fields[:1] == ["node"] and len(fields) == 5:
             life = fields[1] if fields[1] != UNKNOWN else ""
             role = fields[2]

@@ -14,6 +14,8 @@ from kvmha.tools import drbd
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Final
+
     from kvmha.host import Host
     from kvmha.ocf.agent import Agent
 
@@ -31,7 +33,7 @@ NAMELESS = "peer"
 NOBODY = "-"
 """Stands for no peers in the state file."""
 
-UNCONFIGURED = "Unconfigured"
+UNCONFIGURED: Final = "Unconfigured"
 """The connection state of a peer that is configured, but unknown to the kernel."""
 
 SETTINGS = ("drbdconf", "node_map", "stale_data_guard", "adjust_master_score")

@@ -37,10 +37,22 @@ from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Final, Literal
+
     from kvmha.policy.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.migration_history import MigrationInputs
     from kvmha.tools.libvirt import Domain
+
+    TargetState = Literal[
+        "has no copy of it",
+        "has a copy that does not run",
+        "runs it",
+        "does not answer",
+        "may have run it until it was fenced",
+        "may have run it until it ended there",
+    ]
+    """What the target has of the guest; messages have it after the target's name."""
 
 ABORT_LEAD = 2.0
 """Seconds for libvirt to abort the migration before the call that migrates is abandoned."""
@@ -55,13 +67,13 @@ COPY_REMOVAL_LIMIT = 6.0
 """Seconds for the target to remove its copy of a guest that stays here; a copy that remains is reported."""
 
 ARRIVED = "arrived"
-ABSENT = "has no copy of it"
-INCOMING = "has a copy that does not run"
-RUNNING = "runs it"
-UNKNOWN = "does not answer"
-# What the target has of the guest; written after its name.
-FENCED = "may have run it until it was fenced"
-ENDED = "may have run it until it ended there"
+
+ABSENT: Final = "has no copy of it"
+INCOMING: Final = "has a copy that does not run"
+RUNNING: Final = "runs it"
+UNKNOWN: Final = "does not answer"
+FENCED: Final = "may have run it until it was fenced"
+ENDED: Final = "may have run it until it ended there"
 
 NO_POST_COPY = "Postcopy is not supported"
 """The answer of a target whose QEMU may not use userfaultfd(2)."""
@@ -84,7 +96,7 @@ class GuestMigration:
         self.target_node = MigrationTarget(agent, target, self.peer)
         self.control: MigrationControl | None = None
         self.inputs: MigrationInputs | None = None
-        self._target_has = UNKNOWN
+        self._target_has: TargetState = UNKNOWN
         self._is_held = False
         self._was_aborted = False
         self._was_refused = False
@@ -395,13 +407,13 @@ class GuestMigration:
     def _stays_paused_here(self) -> str:
         return f"failed, and the guest stays paused here until it is started again, as {self.target} {self._target_has}"
 
-    def _query_target_after_hand_over(self) -> str:
+    def _query_target_after_hand_over(self) -> TargetState:
         """Return what the target has of a guest that it may have been told to run. Raises LibvirtUnreachable."""
         if self._query_target() == ABSENT and not self._was_refused and self.target_node.may_have_run(self.guest.name):
             self._target_has = ENDED
         return self._target_has
 
-    def _query_target(self) -> str:
+    def _query_target(self) -> TargetState:
         """Return what the target has of the guest."""
         try:
             copy = self.peer.domain(self.guest, limit=PEER_LIMIT)

@@ -19,6 +19,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.migration_prediction import MigrationMeans
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.migration_control import MigrationControl
     from kvmha.tools.libvirt import Libvirt, Progress
@@ -164,7 +165,7 @@ def _describe_migration(
     memory_mib = progress.total_mib if progress is not None else 0.0
     sent_mib = progress.processed_mib if progress is not None else 0.0
     is_throttled = any(sample is not None and sample.throttle > 0 for sample in (outcome, control.progress))
-    means = (
+    means: MigrationMeans = (
         migration_prediction.POST_COPY
         if control.is_post_copy
         else migration_prediction.THROTTLED

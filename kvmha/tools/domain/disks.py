@@ -202,7 +202,7 @@ def _read_image(parent: Element, image_format: str) -> Image:
         pool=source.get("pool", "") if kind == "volume" else "",
         volume=source.get("volume", "") if kind == "volume" else "",
         protocol=source.get("protocol", ""),
-        name=source.get("name") or source.get("path") or source.get("namespace", ""),
+        name=source.get("name") or source.get("path") or source.get("namespace") or "",
         servers=tuple(dict(server.attrib) for server in source.findall("host")),
         config=find_attribute(source, "config", "file"),
         slice=None if part is None else (parse_number(part.get("offset", "")), parse_number(part.get("size", ""))),

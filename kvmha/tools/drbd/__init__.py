@@ -12,13 +12,14 @@ from kvmha.policy.replica import PRIMARY, Peer, PeerVolume, Replica, Volume
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from typing import Any, Final
 
     from kvmha.host import Host
 
 TIMEOUT = 5.0
 """Seconds for one question to the kernel."""
 
-PROMOTED = PRIMARY
+PROMOTED: Final = PRIMARY
 """DRBD's own word for the role in which a device can be written."""
 
 MODULE_VERSION = "/sys/module/drbd/version"
@@ -41,16 +42,16 @@ def events_argv(resource: str = "", *, statistics: bool = False) -> tuple[str, .
 
 def parse_events(text: str) -> tuple[Replica, ...]:
     """Read lines such as ``exists resource name:r0 role:Primary suspended:no``, and what belongs to each resource."""
-    resources: dict[str, dict[str, str]] = {}
+    resources: dict[str, dict[str, Any]] = {}
     volumes: dict[str, list[Volume]] = {}
-    peers: dict[str, dict[str, dict[str, str]]] = {}
+    peers: dict[str, dict[str, dict[str, Any]]] = {}
     peer_volumes: dict[tuple[str, str], list[PeerVolume]] = {}
     for line in text.splitlines():
         words = line.split()
         if len(words) < 3 or words[0] != "exists":
             continue
         kind = words[1]
-        fields = {key: value for key, _, value in (word.partition(":") for word in words[2:])}
+        fields: dict[str, Any] = {key: value for key, _, value in (word.partition(":") for word in words[2:])}
         name = fields.get("name", "")
         peer = fields.get("conn-name", "peer")
         if kind == "resource":
@@ -79,7 +80,7 @@ def parse_events(text: str) -> tuple[Replica, ...]:
     )
 
 
-def _replica(fields: dict[str, str], volumes: tuple[Volume, ...], peers: tuple[Peer, ...]) -> Replica:
+def _replica(fields: dict[str, Any], volumes: tuple[Volume, ...], peers: tuple[Peer, ...]) -> Replica:
     return Replica(
         resource=fields.get("name", ""),
         role=fields.get("role", ""),
@@ -92,7 +93,7 @@ def _replica(fields: dict[str, str], volumes: tuple[Volume, ...], peers: tuple[P
     )
 
 
-def _volume(fields: dict[str, str]) -> Volume:
+def _volume(fields: dict[str, Any]) -> Volume:
     return Volume(
         number=_parse_number(fields.get("volume")) or 0,
         minor=_parse_minor(fields.get("minor")),
@@ -104,7 +105,7 @@ def _volume(fields: dict[str, str]) -> Volume:
     )
 
 
-def _peer_volume(fields: dict[str, str]) -> PeerVolume:
+def _peer_volume(fields: dict[str, Any]) -> PeerVolume:
     out_of_sync = _parse_number(fields.get("out-of-sync"))
     if out_of_sync is None and "received" in fields:
         # Statistics leave out a zero.

@@ -10,9 +10,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from kvmha.host import Host
+    from kvmha.policy.replica import ReplicationState
 
-SENDING = ("SyncSource", "PausedSyncS")
-RECEIVING = ("SyncTarget", "PausedSyncT")
+SENDING: tuple[ReplicationState, ...] = ("SyncSource", "PausedSyncS")
+RECEIVING: tuple[ReplicationState, ...] = ("SyncTarget", "PausedSyncT")
 
 NO_MINOR = -1
 """The value of resync-after for a device that waits for none."""

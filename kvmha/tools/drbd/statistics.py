@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.record import Record
 from kvmha.tools.drbd import LOADED, TIMEOUT, events_argv
@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.host import Host
+    from kvmha.policy.replica import DiskState, DrbdRole
 
 VOLUME_COUNTERS = ("written", "read", "al-writes", "bm-writes", "upper-pending", "lower-pending")
 PEER_COUNTERS = ("received", "sent", "pending", "unacked")
@@ -21,8 +22,8 @@ class VolumeStatistics(Record):
 
     resource: str
     volume: str
-    role: str
-    disk: str
+    role: DrbdRole
+    disk: DiskState
     has_quorum: bool
     counters: Mapping[str, int]
 
@@ -33,8 +34,8 @@ class PeerStatistics(Record):
     resource: str
     peer_id: str
     volume: str
-    role: str
-    disk: str
+    role: DrbdRole
+    disk: DiskState
     in_sync_percent: float
     counters: Mapping[str, int]
 
@@ -42,7 +43,7 @@ class PeerStatistics(Record):
 def parse(text: str) -> tuple[tuple[VolumeStatistics, ...], tuple[PeerStatistics, ...]]:
     """Read the answer of ``drbdsetup events2 --now --statistics``."""
     lines = [line.split() for line in text.splitlines()]
-    objects = [
+    objects: list[tuple[str, dict[str, Any]]] = [
         (words[1], {key: value for key, _, value in (word.partition(":") for word in words[2:])})
         for words in lines
         if len(words) > 2 and words[0] == "exists"

@@ -8,10 +8,12 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
+    from kvmha.policy.guest import DomainState, StateReason
+
 # The states of a domain and the reasons for each, in the order of libvirt's enumerations (virDomainState,
 # virDomainRunningReason and so on, include/libvirt/libvirt-domain.h) and in the words of its status files
 # (src/conf/domain_conf.c). Those of pmsuspended, blocked and nostate have no other reason.
-REASONS = {
+REASONS: dict[DomainState, tuple[StateReason, ...]] = {
     "nostate": ("unknown",),
     "running": (
         "unknown", "booted", "migrated", "restored", "from snapshot", "unpaused", "migration canceled",
@@ -62,9 +64,10 @@ SHUTDOWN_MODES = {
 
 def guest_state(state: int, reason: int) -> GuestState:
     """Put libvirt's numbers into words; a number of the future is itself."""
-    state_name = STATES[state] if state < len(STATES) else f"state {state}"
+    state_name: Any = STATES[state] if state < len(STATES) else f"state {state}"
     reasons = REASONS.get(state_name, ())
-    return GuestState(state=state_name, reason=reasons[reason] if reason < len(reasons) else f"reason {reason}")
+    reason_name: Any = reasons[reason] if reason < len(reasons) else f"reason {reason}"
+    return GuestState(state=state_name, reason=reason_name)
 
 
 def job_name(stats: dict[str, Any]) -> str:
@@ -75,4 +78,4 @@ def job_name(stats: dict[str, Any]) -> str:
 
 def is_waiting_for_memory(state: GuestState) -> bool:
     """Tell whether a guest is a copy that waits for its memory, or for the word to run."""
-    return (state.state, state.reason) in (("paused", "migration"), ("paused", "starting up"))
+    return state.state == "paused" and state.reason in ("migration", "starting up")

@@ -7,14 +7,18 @@ from kvmha.tools.pacemaker.stonith_admin import LOST_NODE_TAG
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Any, Literal
     from xml.etree.ElementTree import Element
 
     from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import PendingAction, ShownRole
+
+    FencingStatus = Literal["success", "failed", "pending", ""]
 
 ARGV = ("crm_mon", "--one-shot", "--inactive", "--output-as=xml")
 """All nodes and all resources, also those that do not run (crm_mon(8))."""
 
-PENDING_ROLES = ("Starting", "Stopping", "Migrating", "Promoting", "Demoting")
+PENDING_ROLES: tuple[PendingAction, ...] = ("Starting", "Stopping", "Migrating", "Promoting", "Demoting")
 """What crm_mon writes in place of a role while such an action runs; as pending it knows monitors alone
 (native_pending_state and native_pending_task in Pacemaker's lib/pengine/native.c)."""
 
@@ -59,9 +63,9 @@ class ResourceStatus(Record):
     name: str
     agent: str
     nodes: tuple[str, ...]
-    role: str
+    role: ShownRole
     is_failed: bool
-    pending: str = ""
+    pending: PendingAction = ""
     """What is under way: ``Starting``, ``Migrating`` and the like, ``Monitoring``, empty for nothing.
 
     On a node that is away nothing is, whatever it had begun.
@@ -76,7 +80,7 @@ class FenceEvent(Record):
 
     target: str
     action: str
-    status: str
+    status: FencingStatus
     """success, failed or pending."""
     completed: str
     """When it ended, as crm_mon writes it; empty while it is under way."""
@@ -122,7 +126,7 @@ class ClusterStatus(Record):
             fencing.completed for fencing in self.fencings if fencing.target == name and fencing.has_taken_power
         )
 
-    def last_fencings(self, status: str = "success") -> dict[str, float]:
+    def last_fencings(self, status: FencingStatus = "success") -> dict[str, float]:
         """Return by node when a device has last switched it off, or has failed to, in seconds since the epoch."""
         last: dict[str, float] = {}
         for event in self.fencings:
@@ -219,7 +223,7 @@ def _status(root: Element, *, is_quorate: bool) -> ClusterStatus | None:
             FenceEvent(
                 target=event.get("target", ""),
                 action=event.get("action", ""),
-                status=event.get("status", ""),
+                status=_get_state(event, "status"),
                 completed=event.get("completed", ""),
                 is_confirmed_by_hand=event.get("delegate") == "a human",
                 is_by_cluster=not CLUSTER_CLIENTS.isdisjoint(event.get("client", "").split(".")),
@@ -292,11 +296,16 @@ def _call_number(operation: Element) -> int:
     return int(call) if call.isdecimal() else -1
 
 
+def _get_state(element: Element, name: str) -> Any:
+    """Return an attribute that holds a state. A word that its type does not list is kept."""
+    return element.get(name, "")
+
+
 def _resource(resource: Element, online: set[str], monitored: set[tuple[str, str]]) -> ResourceStatus:
     nodes = [node.get("name", "") for node in resource.findall("node")]
     name = resource.get("id", "").partition(":")[0]
-    role = resource.get("role", "")
-    pending = role if role in PENDING_ROLES else resource.get("pending", "")
+    role: ShownRole = _get_state(resource, "role")
+    pending: PendingAction = _get_state(resource, "role" if role in PENDING_ROLES else "pending")
     if pending == "Monitoring" and all((node, name) in monitored for node in nodes):
         pending = ""
     return ResourceStatus(

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
     from kvmha.host import Host
+    from kvmha.policy.cluster_snapshot import ResourceRole
 
 ALREADY_EXISTS = (17, 76, 108)
 """Exit codes of cibadmin for a constraint that is there already: CRM_EX_EXISTS of Pacemaker 2 and 3
@@ -33,7 +34,7 @@ class PromotedResource(Record):
     """The id that a constraint names: a DRBDPrimary, the promotable clone, or the guest; empty if no guest has it."""
     primitive: str
     """The id of the primitive, which is what the cluster reports on."""
-    role: str = ""
+    role: ResourceRole = ""
     """``Promoted`` for a clone: it may go on running there, unpromoted."""
     params: dict[str, str] = {}  # noqa: RUF012 (never changed: records are frozen)
     is_held: bool = False

@@ -6,6 +6,8 @@ from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK, GuestIdentity, GuestSta
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Any
+
     from kvmha.host import Host
 
 STATUS_FOLDER = "/run/libvirt/qemu"
@@ -87,11 +89,12 @@ def parse_status(text: str) -> GuestState | None:
     if start < 0 or end < 0:
         return None
     element = text[start:end]
-    state = _attribute(element, "state")
+    state: Any = _attribute(element, "state")
+    reason: Any = _attribute(element, "reason")
     pid = _attribute(element, "pid")
     if not state or not pid.isdigit():
         return None
-    return GuestState(state=state, reason=_attribute(element, "reason"), pid=int(pid))
+    return GuestState(state=state, reason=reason, pid=int(pid))
 
 
 def parse_cmdline(arguments: tuple[str, ...]) -> GuestIdentity | None:

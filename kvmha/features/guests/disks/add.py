@@ -156,8 +156,8 @@ def _with_disk(guest: GuestDisks, disk: PoolDisk, bus: str) -> str:
 
 def _define(guest: GuestDisks, disk: PoolDisk, bus: str, node: str) -> PoolDisk:
     """Make the disk on a node, and write it into the definition."""
-    fields = {"guest": disk.guest, "target": disk.target, "work": ADD}
-    disk = guest.make(guest.pools.update(guest.pools.reserve(disk), **fields), node)
+    reserved = guest.pools.update(guest.pools.reserve(disk), guest=disk.guest, target=disk.target, work=ADD)
+    disk = guest.make(reserved, node)
     guest.read()
     if disk.target in guest.defined:
         raise UserError(about(guest.name, f"another command has added a disk {disk.target} in the meantime"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.actions.admission import conflicts, limits, safety
 from kvmha.actions.command_frame.frame import operate
@@ -36,8 +36,11 @@ if TYPE_CHECKING:
     from kvmha.actions.pools.storage import PoolStorage
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
+    from kvmha.record import FieldOf
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Element
+
+DiskResult = Literal["added", "grown", "moved", "removed", "cancelled", "unchanged", "waiting"]
 
 LARGEST = 1024 * TIB
 """Of a disk: DRBD has no larger ones."""
@@ -48,7 +51,7 @@ class DiskOutcome(Record):
 
     guest: str
     target: str
-    result: str
+    result: DiskResult
     """added, grown, moved, removed, cancelled or unchanged; waiting if it holds from the guest's next start on."""
     source: str
     pool: str = ""
@@ -261,7 +264,7 @@ class GuestDisks(LiveGuest):
         settle = functools.partial(self.pools.storage(disk.pool).settle, disk=disk)
         cib.apply_edit(self.host, self.plan_release(self.xml, disk.source, settle).apply)
 
-    def end_work(self, disk: PoolDisk, **changes: object) -> None:
+    def end_work(self, disk: PoolDisk, **changes: FieldOf[PoolDisk]) -> None:
         """End a command's work on a disk, after its result is reported: from here on the same command begins again."""
         if self.operation.proceed():
             self.pools.update(disk, work="", **changes)

@@ -34,7 +34,7 @@ from kvmha.tools.qemu import qemu_img
 if TYPE_CHECKING:
     from kvmha.actions.guest_config.change import GuestChange
     from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.disks.changed_guest import GuestDisks
+    from kvmha.features.guests.disks.changed_guest import DiskResult, GuestDisks
     from kvmha.host import Host
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.domain.disks import Disk
@@ -107,7 +107,7 @@ def cancel_move(host: Host, name: str, word: str, options: ChangeOptions) -> Dis
     return DiskOutcome(guest=name, target=target, result="cancelled", source=new.origin, left=new.source)
 
 
-def _outcome(new: PoolDisk, result: str) -> DiskOutcome:
+def _outcome(new: PoolDisk, result: DiskResult) -> DiskOutcome:
     return DiskOutcome(
         guest=new.guest,
         target=new.target,
@@ -289,7 +289,10 @@ def _finish(guest: GuestDisks, new: PoolDisk) -> None:
     """Give up the old disk, once QEMU has let go of it."""
     if new.origin in map(name_source, guest.running.values()):
         raise UserError(about(guest.name, f"still has {new.origin} open"))
-    done = functools.partial(guest.pools.edit, disk=new, work="", work_size=0, origin="")
+
+    def done(root: Element) -> None:
+        guest.pools.edit(root, new, work="", work_size=0, origin="")
+
     if new.origin in map(name_source, guest.defined.values()):
         cib.apply_edit(guest.host, done)
     else:

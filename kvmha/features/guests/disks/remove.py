@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError
@@ -34,7 +33,7 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
         is_open = target in guest.running
         bus = disk_elements.find_bus(guest.running_xml, target) if is_open else ""
         xml = disk_elements.remove_disk(guest.xml, target)
-        marks = [functools.partial(guest.pools.edit, disk=made, work=REMOVE, guest=name, target=target)] if made else []
+        marks = [lambda root: guest.pools.edit(root, made, work=REMOVE, guest=name, target=target)] if made else []
         first = guest.plan(xml, *marks) if is_open else guest.plan_release(xml, source)
         if target in guest.defined:
             guest.store.check(first, objections=[*_find_objections(guest, target), *guest.find_saved_state()])

@@ -10,7 +10,7 @@ Invariant: what was made by hand is changed or removed only if it is named, or b
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
@@ -29,9 +29,10 @@ if TYPE_CHECKING:
 
 ALL = "all"
 
-MAKE = "make"
-CHANGE = "change"
-REMOVE = "remove"
+DifferenceAct = Literal["make", "change", "remove"]
+MAKE: Final = "make"
+CHANGE: Final = "change"
+REMOVE: Final = "remove"
 
 
 class FieldChange(Record):
@@ -50,7 +51,7 @@ class FieldChange(Record):
 class Difference(Record):
     """One item that is to be created, changed or removed, or that was created, changed or removed by hand."""
 
-    act: str
+    act: DifferenceAct
     item: Item
     """The wanted item; the live one if it is to be removed."""
     live_id: str

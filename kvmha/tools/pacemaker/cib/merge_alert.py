@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.cib.configuration_items import RECIPIENT_PREFIX
@@ -78,7 +78,7 @@ def changed_alert(live: Alert, wanted: Alert, fields: Iterable[FieldChange]) -> 
     meta = dict(live.meta)
     recipients = {recipient.value: recipient for recipient in live.recipients}
     described = {recipient.value: recipient for recipient in wanted.recipients}
-    own = {}
+    own: dict[str, Any] = {}
     for change in fields:
         block, _, name = change.field.partition(".")
         if change.field.startswith(RECIPIENT_PREFIX):

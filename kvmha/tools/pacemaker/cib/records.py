@@ -16,6 +16,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
+    from kvmha.policy.cluster_snapshot import ResourceRole
+
 STONITH = "stonith"
 """The class of fence devices among the agents."""
 
@@ -34,7 +36,7 @@ class Rule(Record):
     join: str
     score: str = ""
     score_attribute: str = ""
-    role: str = ""
+    role: ResourceRole = ""
     expressions: tuple[Expression | Rule, ...]
 
 
@@ -54,7 +56,7 @@ class Operation(Record):
     name: str
     interval: str
     timeout: str = ""
-    role: str = ""
+    role: ResourceRole = ""
     on_fail: str = ""
     enabled: str = ""
     options: Mapping[str, str] = {}
@@ -108,7 +110,7 @@ class ResourceSet(Record):
     require_all: str = ""
     ordering: str = ""
     action: str = ""
-    role: str = ""
+    role: ResourceRole = ""
     score: str = ""
     kind: str = ""
 
@@ -121,7 +123,7 @@ class Location(Record):
     pattern: str = ""
     node: str = ""
     score: str = ""
-    role: str = ""
+    role: ResourceRole = ""
     discovery: str = ""
     rules: tuple[Rule, ...] = ()
     sets: tuple[ResourceSet, ...] = ()
@@ -134,8 +136,8 @@ class Colocation(Record):
     resource: str = ""
     with_resource: str = ""
     score: str = ""
-    role: str = ""
-    with_role: str = ""
+    role: ResourceRole = ""
+    with_role: ResourceRole = ""
     influence: str = ""
     node_attribute: str = ""
     sets: tuple[ResourceSet, ...] = ()
@@ -167,7 +169,7 @@ class Ticket(Record):
 
     id: str
     resource: str = ""
-    role: str = ""
+    role: ResourceRole = ""
     ticket: str
     loss_policy: str = ""
     sets: tuple[ResourceSet, ...] = ()

@@ -6,11 +6,13 @@ from kvmha.tools.pacemaker.cib import editor, kept_stopped
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from typing import Final
+
     from kvmha.tools.pacemaker.cib import Cib, Element, Resource
 
 NAME = "target-role"
-STOPPED = "Stopped"
-STARTED = "Started"
+STOPPED: Final = "Stopped"
+STARTED: Final = "Started"
 
 
 def is_stopped(live: Cib, resource: Resource) -> bool:

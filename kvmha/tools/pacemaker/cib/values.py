@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import re
 
-ROLES = {"Master": "Promoted", "Slave": "Unpromoted"}
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.policy.cluster_snapshot import ResourceRole
+
+ROLES: dict[str, ResourceRole] = {"Master": "Promoted", "Slave": "Unpromoted"}
 """The older names of the roles, which Pacemaker 2.1 takes and no longer writes."""
 
 
-def current_role_name(word: str) -> str:
-    """Return a role's name as Pacemaker 2.1 and later write it."""
-    return ROLES.get(word, word)
+def current_role_name(word: str) -> ResourceRole:
+    """Return a role's name as Pacemaker 2.1 and later write it. Any other word is kept."""
+    return ROLES.get(word, word)  # type: ignore[arg-type]
 
 
 TRUE = ("true", "on", "yes", "y", "1")
