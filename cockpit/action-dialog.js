@@ -1,7 +1,7 @@
 // The one way to a change. Invariant: what is started is the command that is shown, and its dry run has passed.
 
 import {access} from "./access.js";
-import {query, run} from "./commands.js";
+import {query, run, withoutPrefix} from "./commands.js";
 import {openDialog} from "./dialog.js";
 import {el, fill} from "./dom.js";
 import {renderFields} from "./fields.js";
@@ -51,7 +51,7 @@ function dryRunner(place, onPassed) {
         const {code, out, error} = await run([...order.argv, "--dry-run"], {err: "out", input});
         isRunning = false;
         if (order !== wanted) return start();
-        const answer = el("pre", {tabindex: "0"}, (out + error).trim().replace(/^kvmha: /gm, ""));
+        const answer = el("pre", {tabindex: "0"}, withoutPrefix(out + error));
         fill(place, code ? notice("bad", "Refused", answer) : notice("none", "Dry run", answer));
         if (!code) onPassed(order);
     }

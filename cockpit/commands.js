@@ -29,7 +29,15 @@ export function openCommand(argv, options = {}) {
 export function describeEnd(argv, end) {
     if (end.problem === "access-denied" && !access.isAdmin) return describeLimit("such commands");
     const problem = end.problem === "not-found" ? "not installed" : end.problem || end["exit-signal"];
-    return end.message?.trim().replace(/^kvmha: /gm, "") || (problem ? `${argv[0]}: ${problem}` : "");
+    return withoutPrefix(end.message ?? "") || (problem ? `${argv[0]}: ${problem}` : "");
+}
+
+/**
+ * Return what a command has printed, without the program's name before its errors (PREFIX in errors.py).
+ * @param {string} output
+ */
+export function withoutPrefix(output) {
+    return output.trim().replace(/^kvmha: /gm, "");
 }
 
 /**

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from kvmha import running_command
-from kvmha.remedy import Advice, Remedy, about, remedies_of, subject_of, with_remedy
+from kvmha.remedy import Advice, Remedy, about, join, problem_of, remedies_of, subject_of, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
+
+PREFIX = "kvmha: "
+"""What the command line prints before an error."""
+
+UNCHANGED = "nothing was changed"
 
 
 class UserError(Exception):
@@ -15,11 +20,40 @@ class UserError(Exception):
 
     The command line prints it and ends with exit code 2. It is raised before anything is changed.
     ``remedies_of(str(error))`` has the commands that it advises.
+
+    ``is_unchanged`` says that nothing was changed; within a frame, the frame has the last word on that. It is printed
+    at the end, unless UNCHANGED is one of the remedies, or the problem ``says_unchanged`` in words of its own.
     """
 
-    def __init__(self, problem: str, *remedies: str) -> None:
+    def __init__(self, problem: str, *remedies: str, is_unchanged: bool = False, says_unchanged: bool = False) -> None:
         super().__init__(with_remedy(problem, *remedies))
-        self.problem = problem
+        self.subject = subject_of(problem)
+        self.problem = problem_of(problem)
+        self.remedies = remedies
+        self.says_unchanged = says_unchanged or UNCHANGED in remedies
+        self.is_unchanged = is_unchanged or self.says_unchanged
+
+    @property
+    def statement(self) -> str:
+        """The subject and the problem."""
+        return about(self.subject, self.problem) if self.subject else self.problem
+
+    def __str__(self) -> str:
+        remedies = (remedy for remedy in self.remedies if self.is_unchanged or remedy != UNCHANGED)
+        text = with_remedy(self.statement, *remedies)
+        if self.is_unchanged and not self.says_unchanged:
+            return text + ("\n" if "\n" in text else "; ") + UNCHANGED
+        return text
+
+
+class ObjectionsError(UserError):
+    """All that is against a command, a line for each. The last line says that nothing was changed, and the remedy."""
+
+    def __init__(self, objections: Iterable[str], *remedies: str) -> None:
+        super().__init__(join("\n", objections), *remedies, says_unchanged=True)
+
+    def __str__(self) -> str:
+        return with_remedy(self.statement + (f"\n{UNCHANGED}" if self.is_unchanged else ""), *self.remedies)
 
 
 def advise_again(text: str, *, node: str = "") -> str:
@@ -38,8 +72,8 @@ def describe_error(error: BaseException) -> str:
 
 def no_such(kind: str, name: str, names: Iterable[str], *, option: str = "") -> UserError:
     """Return the error for a name that nothing has: ``no such node: n9 (nodes: n1, n2)``."""
-    prefix = f"{option}: " if option else ""
-    return UserError(f"{prefix}no such {kind}: {name} ({kind}s: {', '.join(names) or 'none'})")
+    problem = f"no such {kind}: {name}"
+    return UserError(about(option, problem) if option else problem, f"{kind}s: {', '.join(names) or 'none'}")
 
 
 def cannot_read(path: str, error: OSError, remedy: str = "") -> UserError:

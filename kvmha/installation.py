@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import kvmha
-from kvmha.errors import UserError
+from kvmha.errors import UNCHANGED, UserError
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.libvirt import hook
@@ -233,7 +233,7 @@ def _check_foreign(links: Iterable[Path]) -> None:
     if foreign:
         names = " and ".join(map(str, foreign))
         remedy = "if a package has installed it, remove that package; if not, remove the file"
-        raise UserError(about(names, f"not made by kvmha install-agents, so nothing was changed ({remedy})"))
+        raise UserError(about(names, f"not made by kvmha install-agents, so {UNCHANGED}"), remedy, says_unchanged=True)
 
 
 def _is_ours(link: Path) -> bool:

@@ -113,11 +113,16 @@ def subject_of(text: str) -> str:
     return text.subject if isinstance(text, Advice) else ""
 
 
+def problem_of(text: str) -> str:
+    """Return a text without the subject that ``about`` has given it."""
+    subject = subject_of(text)
+    return Advice(text[len(about(subject, "")) :], remedies_of(text)) if subject else text
+
+
 def without_subject(subject: str, message: str | BaseException) -> str:
-    """Return the bare text of a message for a place that names this subject already. Another subject stays."""
+    """Return a message for a place that names this subject already. Another subject stays."""
     text = str(message)
-    start = len(about(subject, "")) if subject and subject_of(text) == subject else 0
-    return text[start:]
+    return problem_of(text) if subject_of(text) == subject else text
 
 
 def with_subject(subject: str, message: str | BaseException) -> str:

@@ -14,6 +14,7 @@ from kvmha.actions.command_frame import claims, unfinished
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.output import print_table
 from kvmha.features.guests import console, details, load, overview, undo
+from kvmha.nodes import relayed_messages
 from kvmha.policy import run_state
 from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
@@ -72,7 +73,7 @@ def _format_percent(sample: GuestLoad | None) -> str:
 def _print_waiting(guests: tuple[GuestOverview, ...]) -> None:
     for guest in guests:
         if guest.remark:
-            print(guest.remark if guest.remark.startswith(guest.name) else f"{guest.name}: {guest.remark}")
+            print(relayed_messages.name_exit_reason(guest.name, guest.remark))
         for change in guest.waiting:
             print(f"{guest.name}: {change}")
 

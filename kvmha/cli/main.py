@@ -17,7 +17,7 @@ import sys
 
 import kvmha
 from kvmha import running_command
-from kvmha.errors import UserError, describe_error
+from kvmha.errors import PREFIX, UserError, describe_error
 from kvmha.host import SIGPIPE, CommandError, CommandMissing, Host
 from kvmha.remedy import with_remedy
 
@@ -308,5 +308,5 @@ def add_verbs(subparsers: Any, verbs: Iterable[str]) -> None:
 
 
 def _print_error(message: str, code: int) -> int:
-    print("kvmha: " + message, file=sys.stderr)
+    print(PREFIX + message, file=sys.stderr)
     return code

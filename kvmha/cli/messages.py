@@ -29,7 +29,7 @@ def check_confirmation(name: str, confirmation: str | None) -> None:
     if confirmation is None and not sys.stdin.isatty():
         raise UserError(f"not confirmed: no terminal to ask on (--confirm {name} confirms it)")
     if confirmation is not None and confirmation.strip() != name:
-        raise UserError(f"not confirmed: {confirmation.strip() or 'nothing'} is not {name}; nothing was changed")
+        raise UserError(f"not confirmed: {confirmation.strip() or 'nothing'} is not {name}", is_unchanged=True)
 
 
 def confirm(name: str, confirmation: str | None, question: str) -> None:

@@ -75,7 +75,7 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
     path = f"{FOLDER}/{name}"
     held = access.host.lock(path, timeout=WAIT_S)
     if held is None:
-        raise HeldError(f"{refusal}, on {access.here}", "wait for its end")
+        raise HeldError(refusal + f", on {access.here}", "wait for its end")
     try:
         # At the same time, as these are the command's logins.
         others = sorted(set(nodes) - {access.here})
@@ -87,7 +87,7 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
             if isinstance(is_held_there, BaseException):
                 raise is_held_there
             if is_held_there:
-                raise HeldError(f"{refusal}, on {node}", "wait for its end")
+                raise HeldError(refusal + f", on {node}", "wait for its end")
         yield
     finally:
         access.host.unlock(held)
@@ -117,7 +117,7 @@ def hold_when_free(
                 break
             except HeldError as error:
                 if refusal is None and timeout:
-                    say(f"{error.problem}: waiting for its end")
+                    say(f"{error.statement}: waiting for its end")
                 refusal = error
             meanwhile()
         else:

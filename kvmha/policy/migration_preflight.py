@@ -37,7 +37,7 @@ from kvmha.policy.preflight_context import (
 )
 from kvmha.policy.processors import format_features
 from kvmha.policy.vlan_bridges import find_needed
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -112,7 +112,7 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
         reasons.append(_make_refusal("no-quorum", "the cluster has no quorum: nothing migrates"))
     if len(guest.nodes) != 1:
         where = "nowhere" if not guest.nodes else f"on {', '.join(guest.nodes)}"
-        reasons.append(_make_refusal("not-running", f"{guest.name}: active {where} (expected one node)"))
+        reasons.append(_make_refusal("not-running", about(guest.name, f"active {where} (expected one node)")))
     elif guest.nodes == (target,):
         reasons.append(_make_refusal("already-there", f"{guest.name} already runs on {target}"))
     if place is None or not place.is_online:
@@ -133,7 +133,7 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
         if node.is_unclean
     ]
     if not guest.is_managed:
-        message = f"{guest.name}: not managed, so the cluster does not move it (maintenance, or is-managed=false)"
+        message = about(guest.name, "not managed, so the cluster does not move it (maintenance, or is-managed=false)")
         reasons.append(_make_refusal("not-managed", message))
     if guest.state == PAUSED_BY_IO_ERROR:
         message = with_remedy(
@@ -187,7 +187,7 @@ def _job_reasons(guest: MigratingGuest) -> list[MigrationReason]:
         message = f"{guest.name} is being backed up, and a migration aborts the backup (backup_on_move=abort)"
         reasons.append(_reason(BACKUP, DEPENDS, message))
     elif guest.job:
-        message = f"{guest.name}: a {guest.job} is under way, and a migration waits for its end"
+        message = about(guest.name, f"a {guest.job} is under way, and a migration waits for its end")
         reasons.append(_reason("job", DEPENDS, message))
     for disk in guest.busy_disks:
         message = f"{disk} is being backed up, copied or committed, and libvirt does not migrate {guest.name} meanwhile"
@@ -211,23 +211,25 @@ def _placement_reasons(view: PreflightContext) -> list[MigrationReason]:
         )
         return [
             _make_refusal(
-                "not-followed", f"{guest}: if asked to move it to {target}, the cluster would {where}: " + why
+                "not-followed", about(guest, f"if asked to move it to {target}, the cluster would {where}: " + why)
             )
         ]
     reasons = []
     if placing.how not in ("", "migrate") and view.guest.is_movable and view.guest.mode != "cold":
-        message = (
-            f"{guest}: the cluster would stop it and start it on {target} instead of migrating it "
-            "live, because a resource that it is ordered after would be moved or restarted"
+        message = about(
+            guest,
+            f"the cluster would stop it and start it on {target} instead of migrating it "
+            "live, because a resource that it is ordered after would be moved or restarted",
         )
         reasons.append(_reason("not-live", FORBIDS, message))
     if placing.also:
         message = f"the cluster would also {', '.join(placing.also)}"
         reasons.append(_reason(TOUCHES, DEPENDS, message))
     if placing.later and placing.later != (target,):
-        message = (
-            f"{guest}: from {target} the cluster moves it on to {', '.join(placing.later)}: a "
-            "constraint prefers that by more than its resource-stickiness"
+        message = about(
+            guest,
+            f"from {target} the cluster moves it on to {', '.join(placing.later)}: a "
+            "constraint prefers that by more than its resource-stickiness",
         )
         reasons.append(_reason(RETURNS, DEPENDS, message))
     return reasons
@@ -339,7 +341,7 @@ def _capacity_reasons(view: PreflightContext) -> list[MigrationReason]:
         reasons.append(_reason("moves-under-way", DEPENDS, message, moves=there.moves))
     for name, libvirt in (("the source", view.here), (target, there)):
         if libvirt.steal_percent is not None and libvirt.steal_percent > STEAL_LIMIT:
-            message = f"{name}: loses {libvirt.steal_percent:.0f} % of its processor time to its own host"
+            message = about(name, f"loses {libvirt.steal_percent:.0f} % of its processor time to its own host")
             reasons.append(_reason("steal", DEPENDS, message, percent=libvirt.steal_percent))
     return reasons
 

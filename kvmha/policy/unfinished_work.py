@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.record import Record
-from kvmha.remedy import Remedy, remedies_of, with_remedy
+from kvmha.remedy import Remedy, about, remedies_of, with_remedy
 
 # The kinds of work on one disk, as its record names them.
 ADD = "add"
@@ -85,4 +85,4 @@ def is_refused(verb: str, work: UnfinishedWork, *, disk: str = "", order: str = 
 
 def describe(work: UnfinishedWork) -> str:
     """Return the line for people: ``db1: vda has an unfinished move (kvmha disk move db1 vda fast continues it)``."""
-    return with_remedy(f"{work.guest}: {work.said}", work.remedy)
+    return with_remedy(about(work.guest, work.said), work.remedy)

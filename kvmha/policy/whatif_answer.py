@@ -15,6 +15,7 @@ from kvmha.policy.placement import admission, node_attributes
 from kvmha.policy.stopped_resources import NO_PLACE, NOT_STARTED, explain_no_start
 from kvmha.policy.timing import TimeRange, exact_time
 from kvmha.record import Record
+from kvmha.remedy import about, with_remedy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -287,11 +288,11 @@ def find_cautions(
             fate.before or (fate.kind == GUEST and not _was_stopped(before, fate.name))
         ):
             verb = "come back" if fate.before else "start"
-            message = f"it does not {verb}: {fate.said or NOT_STARTED}"
+            message = about(f"it does not {verb}", fate.said or NOT_STARTED)
             if fate.kind == GUEST and fate.said in ("", NO_PLACE, NOT_STARTED) and explained < EXPLAINED:
                 explained += 1
                 head, reasons = explain_no_start(planned, fate.name)
-                message = f"it does not {verb}: {head}{reasons and f' ({reasons})'}"
+                message = about(f"it does not {verb}", with_remedy(head, reasons))
             yield Caution(code="not-recovered", severity=ERROR, subject=fate.name, said=message)
         end = fate.answers or fate.back
         if fate.limit_s is not None and end is not None and end.usual_s > fate.limit_s:

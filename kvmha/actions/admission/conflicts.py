@@ -19,7 +19,7 @@ from kvmha.policy.guest_claims import BELOW_DISK, READ_DISK, REMEDIES, SAME_DISK
 from kvmha.policy.node_facts import GuestDefinition
 from kvmha.policy.pool_users import list_names
 from kvmha.policy.pools import FIRST_MINOR, belongs_to
-from kvmha.remedy import join
+from kvmha.remedy import about, join
 from kvmha.storage.exclusive_use import with_aliases
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
@@ -53,7 +53,7 @@ def find_objections(host: Host, before: str, after: str, *, warn: Callable[[str]
     errors: list[str] = []
     objections: list[str] = []
     for conflict in (each.seen_from(name) for each in facts.conflicts if each not in known):
-        message = f"{conflict.guest}: {conflict.said} ({REMEDIES[conflict.code]})"
+        message = about(conflict.guest, f"{conflict.said} ({REMEDIES[conflict.code]})")
         if conflict.code == READ_DISK:
             warn(message)
         elif conflict.code in (SAME_DISK, BELOW_DISK) and has_common_node(facts, conflict):
@@ -78,10 +78,10 @@ def _find_foreign_disks(facts: Facts, live: Cib) -> Iterator[str]:
             if disk is None:
                 # A device that is there has a second key: it is a resource that was set up by hand.
                 if number.isdecimal() and int(number) in given and claim.keys == (f"/dev/drbd{number}",):
-                    yield f"{guest.id}: {claim.label} was a disk of a pool, and is deleted ({REMEDY})"
+                    yield about(guest.id, f"{claim.label} was a disk of a pool, and is deleted ({REMEDY})")
             elif not belongs_to(disk, guest.id, own.uuid) and (claim.use != SHARES or disk.unused_since):
                 owner = disk.guest if disk.guest != guest.id else "another guest of that name"
-                yield f"{guest.id}: {disk.source} is {disk.name}, with the data of {owner} ({REMEDY})"
+                yield about(guest.id, f"{disk.source} is {disk.name}, with the data of {owner} ({REMEDY})")
 
 
 def _list_keys(disk: PoolDisk) -> tuple[str, ...]:

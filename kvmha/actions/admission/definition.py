@@ -132,7 +132,7 @@ def _exact_machine_type(host: Host, xml: str) -> str:
 def autostart_error(name: str, node: str) -> str:
     """Return the message for a domain that the libvirt of a node starts by itself."""
     remedy = "run " + advise(f"virsh autostart --disable {shlex.quote(name)}", node=node, place=f"on {node}")
-    return with_remedy(f"{name}: libvirt on {node} starts it at boot, even if it runs on another node", remedy)
+    return with_remedy(about(name, f"libvirt on {node} starts it at boot, even if it runs on another node"), remedy)
 
 
 def find_readable_secrets(xml: str) -> tuple[str, ...]:

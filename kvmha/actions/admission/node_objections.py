@@ -57,7 +57,7 @@ def find_objections(
         yield from _judge(name, new, [node for node in answers if not node.silence])
     have = capacity.total_kib() // 1024 if here in nodes else 0
     if have and new.memory_mib > have:
-        yield f"{name}: needs {new.memory_mib} MiB of memory, and {here} has {have} MiB"
+        yield about(name, f"needs {new.memory_mib} MiB of memory, and {here} has {have} MiB")
     other_nodes.refuse_outdated(others)
     running = [here] if _runs_here(host, GuestIdentity(name=new.name, uuid=new.uuid)) else []
     running += [
@@ -72,7 +72,7 @@ def find_objections(
             unreachable.update({node.node} - {here})
             warn(f"{node.node}: not checked: {node.silence}")
         yield from (
-            f"{name}: {node.node} has no {_describe(need)}" for need in node.missing if need not in future_files
+            about(name, f"{node.node} has no {_describe(need)}") for need in node.missing if need not in future_files
         )
         if node.domain is not None and node.domain.identity.uuid != new.uuid:
             remedy = advise(
@@ -81,7 +81,7 @@ def find_objections(
                 place="there",
                 condition="if it is not needed, run",
             )
-            yield with_remedy(f"{name}: libvirt on {node.node} has another domain of that name", remedy)
+            yield with_remedy(about(name, f"libvirt on {node.node} has another domain of that name"), remedy)
         if node.starts_with_host:
             yield definitions.autostart_error(new.name, node.node)
 
@@ -136,13 +136,13 @@ def _judge(name: str, new: Definition, nodes: Sequence[OtherNode]) -> Iterator[s
         raise UserError(about(name, f"libvirt refuses its definition: {nodes[0].verdict.error}"))
     for node in nodes:
         if node.verdict.error and not node.missing:
-            yield f"{name}: libvirt on {node.node} would not start it: {node.verdict.error}"
+            yield about(name, f"libvirt on {node.node} would not start it: {node.verdict.error}")
     counted_mib = parse_memory(new.xml).most_kib / 1024
     given_mib = max((node.verdict.memory_kib // 1024 for node in nodes), default=0)
     # libvirt rounds each NUMA cell up.
     if given_mib > counted_mib * 1.01 + 1:
         sizes = f"libvirt gives it {given_mib} MiB, and the cluster would count {counted_mib:.0f}"
-        yield f"{name}: {sizes} (correct <memory>)"
+        yield about(name, f"{sizes} (correct <memory>)")
 
 
 def _describe(missing: str) -> str:

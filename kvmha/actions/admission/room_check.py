@@ -12,6 +12,7 @@ from kvmha.host import CommandError
 from kvmha.policy import placement
 from kvmha.policy.placement import admission
 from kvmha.record import Record
+from kvmha.remedy import about, join, with_remedy
 from kvmha.tools.pacemaker import crm_simulate
 
 if TYPE_CHECKING:
@@ -65,7 +66,9 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
     answer = admission.judge_admission(placed_before, placed_after)
     without_place = _guests_without_place(placed_before, placed_after)
     if without_place and change.needs_place:
-        raise UserError("\n".join(f"{text} (stop other guests here, or make it smaller)" for text in without_place))
+        raise UserError(
+            join("\n", (with_remedy(text, "stop other guests here, or make it smaller") for text in without_place))
+        )
     objections = (*(() if answer.is_admitted else (reason.said for reason in answer.reasons)), *without_place)
     if change.is_dry_run:
         return objections
@@ -110,7 +113,7 @@ def _guests_without_place(placed_before: PlacementCluster, placed_after: Placeme
     known_names = {guest.name for guest in placed_before.guests}
     new = [guest for guest in placed_after.guests if guest.name not in known_names and not guest.node]
     return tuple(
-        f"{guest.name}: no node has capacity for it: {'; '.join(reason.said for reason in reasons)}"
+        about(guest.name, f"no node has capacity for it: {'; '.join(reason.said for reason in reasons)}")
         for guest in new
         for reasons in [
             [reason for choice in placement.rank_hosts(placed_after, guest.name) for reason in choice.reasons]

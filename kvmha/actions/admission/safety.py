@@ -87,11 +87,13 @@ def find_refused_options(host: Host, guests: Iterable[Guest], before: Cib, after
         if guest.options and new is not None and (old is None or old.params != new.params):
             refusal = crm_resource.validation_error(host, new.agent, dict(new.params), timeout=VALIDATION_TIMEOUT_S)
             if refusal is not None:
-                yield f"{guest.name}: options: its agent would not start it: {refusal}"
+                yield about(guest.name, f"options: its agent would not start it: {refusal}")
             added = set(guest.options.get(primary_role.PARAMETER, "").split())
             for other in (other for other in after.primitives() if other.id != guest.name):
                 for disk in sorted(added.intersection(primary_role.list_named(other))):
-                    yield f"{guest.name}: options.{primary_role.PARAMETER}: {disk} is a disk of {other.id} (remove it)"
+                    yield about(
+                        guest.name, f"options.{primary_role.PARAMETER}: {disk} is a disk of {other.id} (remove it)"
+                    )
 
 
 def find_disturbed(host: Host, name: str, before: str, after: str) -> tuple[str, ...]:
@@ -111,7 +113,7 @@ def find_disturbed(host: Host, name: str, before: str, after: str) -> tuple[str,
     anyway = crm_simulate.simulate(host, before).disruptions() if disturbed else ()
     expected = {(change.action, change.subject) for change in anyway}
     return tuple(
-        f"{change.subject}: the cluster would {change.action} it ({change.reason})"
+        about(change.subject, f"the cluster would {change.action} it ({change.reason})")
         for change in disturbed
         if (change.action, change.subject) not in expected
     )

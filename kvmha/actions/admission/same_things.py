@@ -12,6 +12,7 @@ from kvmha.host import CommandTimeout
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.record import Record, plain
+from kvmha.remedy import about
 from kvmha.storage.places import read_places
 from kvmha.stored_json import from_plain
 from kvmha.tools.domain import graphics_passwords
@@ -70,7 +71,7 @@ def find_objections(
         # A storage whose server is away never answers.
         own, known = host.call_with_timeout(read, what="storage", timeout=2 * TIMEOUT_S)
     except CommandTimeout as error:
-        yield f"{name}: not known whether its disks are shared: on {here}, {error}"
+        yield about(name, f"not known whether its disks are shared: on {here}, {error}")
         return
     new_places = {path: place for path, place in own.places.items() if place and path not in known.places}
     labels = [label for label in own.secrets if label not in known.secrets]
@@ -90,13 +91,13 @@ def find_objections(
     for path in paths:
         if why := disk_places.describe_unshared({node: each.places.get(path, "") for node, each in answers.items()}):
             remedy = "put it on shared storage or into a pool; or give nodes=NODE for one node, without failover"
-            yield f"{name}: {path} is no shared disk: {why} ({remedy})"
+            yield about(name, f"{path} is no shared disk: {why} ({remedy})")
     for label in labels:
         digests = {node: each.secrets[label] for node, each in answers.items() if label in each.secrets}
         first = next(iter(digests), "")
         for node in (node for node, digest in digests.items() if digest != digests[first]):
             remedy = "set the same value on all nodes with virsh secret-set-value"
-            yield f"{name}: the secret {label} has another value on {node} than on {first} ({remedy})"
+            yield about(name, f"the secret {label} has another value on {node} than on {first} ({remedy})")
 
 
 def _query_nodes(access: NodeAccess, nodes: list[str], xml: str) -> dict[str, DisksAndSecrets]:

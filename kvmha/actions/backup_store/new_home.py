@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.backup_store import stored_fields
 from kvmha.firmware import paths
 from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools.domain import boot_order, foreign_definition, moved_definition, new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks
 
@@ -109,7 +110,9 @@ def adapt_guest(
     for disk in parse_disks(stored.definition):
         if disk.is_drive and disk.image.label and not (is_trusted and has_file(disk.image.label)):
             media[disk.target] = disk.image.label
-    notes += [f"{target}: its medium {label} is not in the backup, and is ejected" for target, label in media.items()]
+    notes += [
+        about(target, f"its medium {label} is not in the backup, and is ejected") for target, label in media.items()
+    ]
     absent = {disk.target: None for disk in parse_disks(xml) if not disk.is_drive}
     xml = new_machine.with_storage(moved_definition.without_media(xml, media), {**absent, **disks})
     xml = moved_definition.with_networks(moved_definition.with_own_disks(xml), networks)
@@ -124,17 +127,17 @@ def adapt_guest(
     fields, lost = _adapt_fields(stored, nodes, guests, coming, has_file if is_trusted else None)
     if identity.name != stored.backup.guest:
         fields["name"] = stored.backup.guest
-    printable = ("".join(filter(str.isprintable, note))[:300] for note in (*notes, *lost))
+    printable = map(_make_printable, (*notes, *lost))
     return AdaptedGuest(xml=xml, fields=stored_fields.format_assignments(fields), notes=tuple(dict.fromkeys(printable)))
 
 
 def _describe_disks(stored: StoredGuest, disks: Collection[str]) -> list[str]:
-    notes = [f"{target}: was encrypted by libvirt, and is not encrypted here" for target in stored.encrypted]
+    notes = [about(target, "was encrypted by libvirt, and is not encrypted here") for target in stored.encrypted]
     for disk in parse_disks(stored.definition):
         if not disk.is_drive and disk.target not in disks:
-            notes.append(f"{disk.target}: not in the backup, and left out (it was {disk.image.label})")
+            notes.append(about(disk.target, f"not in the backup, and left out (it was {disk.image.label})"))
         elif disk.is_shareable and not disk.is_drive:
-            notes.append(f"{disk.target}: was shared with other guests, and is this guest's own copy now")
+            notes.append(about(disk.target, "was shared with other guests, and is this guest's own copy now"))
     return notes
 
 
@@ -181,3 +184,8 @@ def _is_kept(place: str, text: str, has_file: Callable[[str], bool] | None) -> b
     if has_file is not None:
         return place not in NEVER_KEPT
     return place in SAFE_FIELDS and (not place.startswith("options.") or bool(SAFE_OPTION.fullmatch(text)))
+
+
+def _make_printable(note: str) -> str:
+    text = "".join(filter(str.isprintable, note))[:300]
+    return note if text == note else text

@@ -149,14 +149,14 @@ class Claimant:
         if rival is None:
             return
         shared = ", ".join(guest for guest in self._claim.guests if guest in rival.guests)
-        problem = f"{shared}: another command works on it" if shared else "another command migrates guests"
+        problem = about(shared, "another command works on it") if shared else "another command migrates guests"
         remedies = ["wait for its end"]
         if rival.node in self._silent:
             if_dead = "if that command has died, run"
             remedies.append(
                 advise("kvmha tasks", "to end its claim", node=rival.node, place=f"on {rival.node}", condition=if_dead)
             )
-        raise lock.HeldError(about(problem, f"{describe(rival, self._host.wall_clock())}"), *remedies)
+        raise lock.HeldError(problem + f": {describe(rival, self._host.wall_clock())}", *remedies)
 
 
 def _without(claims: list[Claim], claim: Claim) -> list[Claim]:

@@ -16,21 +16,20 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 from typing import TYPE_CHECKING
 
 from kvmha import running_command
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame import progress, tasks, unfinished
 from kvmha.actions.command_frame.claims import Claimant
-from kvmha.errors import UserError, advise_again
+from kvmha.errors import UNCHANGED, UserError, advise_again
 from kvmha.host import CommandError
 from kvmha.interruption import InterruptibleByDefault
-from kvmha.nodes import lock
+from kvmha.nodes import lock, relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim
 from kvmha.policy.secret_names import hide_logins
-from kvmha.remedy import with_remedy
+from kvmha.remedy import about, with_remedy
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -45,11 +44,6 @@ CALLER = "KVMHA_TASK"
 """The variable by which a command tells another one that this is a step of it."""
 
 SAME_COMMAND = "the same command continues it"
-
-UNCHANGED = "nothing was changed"
-
-TYPED = re.compile(rf"[;\n] ?{UNCHANGED}| \({UNCHANGED}\)|{UNCHANGED}; ")
-"""The phrase in the messages of other nodes, and of checks that commands without a frame make too."""
 
 LONGEST_WORD = 200
 """Of a name, and of the details, in a task."""
@@ -146,7 +140,7 @@ class Operation:
 
     def hold_disks_lock(self, guest: str, nodes: Iterable[str]) -> None:
         """Hold the lock that older releases take for a guest's disks."""
-        self.hold_old_lock(f"disks-{guest}", nodes, f"{guest}: another command works on its disks")
+        self.hold_old_lock(f"disks-{guest}", nodes, about(guest, "another command works on its disks"))
 
     def keep(self, name: str, context: contextlib.AbstractContextManager[object]) -> None:
         """Enter a context until the frame ends, or until ``release`` is called with this name."""
@@ -227,11 +221,12 @@ class Operation:
             )
             raise
         except (UserError, CommandError, OSError) as error:
+            if isinstance(error, UserError):
+                error.is_unchanged = not self.has_changed
+                error.says_unchanged |= relayed_messages.says_unchanged(error.problem)
             if self.has_changed and not isinstance(error, (UnfinishedError, BrokenPipeError)):
-                reason = TYPED.sub("", _describe(error))
-                raise UnfinishedError(with_remedy(f"{reason}\n{subject} is unfinished", self.remedy)) from None
-            if isinstance(error, UserError) and UNCHANGED not in (text := str(error)):
-                error.args = (text + ("\n" if "\n" in text else "; ") + UNCHANGED,)
+                reason = relayed_messages.without_unchanged(_describe(error))
+                raise UnfinishedError(with_remedy(reason + f"\n{subject} is unfinished", self.remedy)) from None
             raise
         finally:
             progress.clear_bar()

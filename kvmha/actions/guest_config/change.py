@@ -102,7 +102,7 @@ class ChangedMeanwhile(UserError):
 
     def __init__(self, name: str, now: StoredDefinition | None) -> None:
         how = "removed" if now is None else f"changed on {now.changed_on} by {now.changed_by}"
-        super().__init__(with_remedy(f"{name}: {how} in the meantime", "see " + advise(f"kvmha guest log {name}")))
+        super().__init__(with_remedy(about(name, f"{how} in the meantime"), "see " + advise(f"kvmha guest log {name}")))
 
 
 def read_definitions(root: Element) -> dict[str, StoredDefinition]:

@@ -14,7 +14,7 @@ from kvmha.cluster.description.yaml_editor import format_node
 from kvmha.cluster.description.yaml_reader import Reader, build_record
 from kvmha.errors import UserError, no_such
 from kvmha.record import Record, plain
-from kvmha.remedy import about
+from kvmha.remedy import about, join
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -69,7 +69,7 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
             changed[name] = {**changed[name], inner[0]: values[name][inner[0]]} if name in kept else values[name]
         errors = list(_contradictions(description, changed))
     if errors:
-        raise UserError("\n".join(f"{base.name}: {error}" for error in errors))
+        raise UserError(join("\n", (about(base.name, error) for error in errors)))
     guest: Guest = build_record(changed, GUEST, Guest)
     return guest
 

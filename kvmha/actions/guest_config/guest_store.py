@@ -17,19 +17,19 @@ from kvmha.actions.admission import (
     same_things,
 )
 from kvmha.actions.command_frame import guest_watch
-from kvmha.actions.command_frame.frame import SAME_COMMAND, UNCHANGED, operate
+from kvmha.actions.command_frame.frame import SAME_COMMAND, operate
 from kvmha.actions.guest_config import old_configurations
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.actions.guest_config.old_configurations import History
 from kvmha.cluster.description import description_text
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster_source
-from kvmha.errors import UserError
+from kvmha.errors import ObjectionsError, UserError
 from kvmha.host import CommandError
 from kvmha.policy.claims import CHANGE
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import left_disks
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
 from kvmha.tools.pacemaker import cib, crm_resource
@@ -141,7 +141,7 @@ class GuestStore:
     def refuse(self, objections: Sequence[str]) -> None:
         """Raise UserError for objections; with --override they go to the log, and in a dry run to the user."""
         if objections and not self.options.is_overridden:
-            raise UserError(join("\n", (*objections, f"{UNCHANGED} (--override continues)")))
+            raise ObjectionsError(objections, "--override continues")
         for objection in objections:
             if self.options.is_dry_run:
                 self.options.report(f"would be overridden: {objection}")
@@ -226,7 +226,7 @@ class GuestStore:
         # A move names a new copy, whose device may have the number of a disk that was left and deleted.
         if planned.previous is not None and not options.author.name.endswith(old_configurations.MOVED):
             yield from (
-                f"{name}: {disk}: {old} is out of date: it lacks what the guest has written to {now}"
+                about(name, f"{disk}: {old} is out of date: it lacks what the guest has written to {now}")
                 for disk, old, now in self.history(name).find_left_disks(
                     planned.definition.name, planned.previous, planned.stored.xml
                 )

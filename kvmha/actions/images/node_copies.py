@@ -13,9 +13,10 @@ from kvmha.actions.images import catalog, own_copies, sources
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER
 from kvmha.errors import UserError
+from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.record import Record
-from kvmha.remedy import about, advise
+from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.stored_json import from_plain
 
 if TYPE_CHECKING:
@@ -105,9 +106,9 @@ def query(access: NodeAccess, live: Cib, nodes: Iterable[str]) -> dict[str, Node
 
 
 def _explain(done: Completed) -> str:
-    reason = done.err.strip().rpartition("\n")[2].removeprefix("kvmha: ") or f"exit code {done.rc}"
+    reason = relayed_messages.parse_error(done.err.strip().rpartition("\n")[2]) or f"exit code {done.rc}"
     if done.rc == UNREACHED:
-        return f"{reason} (let root log in there by ssh)"
+        return with_remedy(reason, "let root log in there by ssh")
     return "its kvmha is too old for images (upgrade kvmha there)" if "invalid choice" in reason else reason
 
 
@@ -146,7 +147,7 @@ def spread(access: NodeAccess, image: Image, nodes: Collection[str], holders: Co
 
     calls = [functools.partial(fetch_on, node) for node in nodes]
     answers = access.host.call_in_parallel(calls, what="kvmha image", timeout=COPY_TIMEOUT_S + 2.0) if calls else []
-    return {node: str(answer).removeprefix(f"{image.name}: ") for node, answer in zip(nodes, answers) if answer}
+    return {node: without_subject(image.name, answer) for node, answer in zip(nodes, answers) if answer}
 
 
 def provide(store: GuestStore, name: str, kind: str, *, option: str, nodes: Collection[str] = ()) -> Image:

@@ -14,6 +14,7 @@ from kvmha import DRBD_MAJOR, HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX, running_
 from kvmha.actions.admission import safety
 from kvmha.errors import UserError, advise_again
 from kvmha.host import CommandError, ending_with_us
+from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.ocf.agent import OcfError
 from kvmha.remedy import about, advise
@@ -202,7 +203,9 @@ def _lease(access: NodeAccess, node: str, resource: str) -> Iterator[str]:
             last = "no answer"
             while not (line := output.readline()).startswith(GRANTED):
                 if not line:
-                    raise CommandError((f"{node}:",), f"cannot make {resource} Primary: {last.removeprefix('kvmha: ')}")
+                    raise CommandError(
+                        (f"{node}:",), f"cannot make {resource} Primary: {relayed_messages.parse_error(last)}"
+                    )
                 last = line.strip() or last
             path = line.removeprefix(GRANTED).strip()
             try:

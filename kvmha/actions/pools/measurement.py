@@ -21,7 +21,7 @@ from kvmha.policy import pool_growth, pool_state, repair_plan
 from kvmha.policy.pool_state import PoolFill, PoolProblem, name_first
 from kvmha.policy.pools import READY, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.tools.ceph import health
 from kvmha.tools.pacemaker import pacemaker_errors
 
@@ -79,7 +79,7 @@ def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
             fills.append(_predict(history[key], use, now))
         if error is not None:
             remedy = REMEDIES[last.kind].format(node=node, place=last.place)
-            message = str(error) if str(error).startswith(f"{node}:") else f"{node or last.place}: {error}"
+            message = with_subject(node, error) if node else about(last.place, error)
             problems.append(PoolProblem(level=UNKNOWN, said=message, remedy=remedy))
             fills = fills or [fill for fill in last.fills if fill.use.node == node]
         sample = samples.get(last.name, last.replace(at=now, fills=(), problems=()))

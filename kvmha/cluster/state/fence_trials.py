@@ -219,7 +219,7 @@ def restore_power(host: Host, facts: Facts, devices: Sequence[FenceDevice], targ
                 was_off = True
                 _run_agent(host, facts, device, target, ON)
         except CommandError as error:
-            errors.append(error if state else PowerUnknown(error.argv, str(error).partition(" ")[2]))
+            errors.append(error if state else PowerUnknown(error.argv, error.problem))
     if errors:
         raise min(errors, key=lambda error: isinstance(error, PowerUnknown))
     return was_off

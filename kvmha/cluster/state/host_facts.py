@@ -14,6 +14,7 @@ from kvmha.cluster.state.replica_disks import gather_replica_disks
 from kvmha.cluster.state.write_latency import measure_write_latency
 from kvmha.policy.host_facts import HostFacts, Stall
 from kvmha.policy.node_facts import NodeFacts
+from kvmha.remedy import problem_of
 from kvmha.tools.block import block_device
 from kvmha.tools.linux import capacity, pressure, process_memory, processor
 from kvmha.tools.network import network_path
@@ -61,7 +62,7 @@ def gather_host(host: Host, node: str, configuration: Facts, *, measures: bool =
     model, microcode = query("processor", lambda: processor.read_processor(host)) or (None, None)
     latency = query("write_latency", lambda: measure_write_latency(host, disks or ())) if measures else None
     if latency is None:
-        reason = why_unknown.get("write_latency", "").partition(": ")[2] or "add --measure"
+        reason = problem_of(why_unknown.get("write_latency", "")) or "add --measure"
         why_unknown["write_latency"] = f"write latency not measured: {reason}"
     drbd = query("drbd", lambda: read_drbd_conf(host))
     return NodeFacts(

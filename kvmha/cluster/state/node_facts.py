@@ -18,6 +18,7 @@ from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.node_facts import REFUSED, GuestDefinition, NodeFacts
+from kvmha.remedy import about
 from kvmha.storage import definition_copies
 from kvmha.tools import alert_conf
 from kvmha.tools.corosync import corosync_cmapctl, corosync_conf, corosync_quorumtool
@@ -156,11 +157,11 @@ def try_query(why_unknown: dict[str, str], field: str, query: Callable[..., Any]
     except _RefusedError as error:
         why_unknown[field] = f"{field} {REFUSED}{error}"
     except CommandError as error:
-        why_unknown[field] = f"{field}: {error}"
+        why_unknown[field] = about(field, error)
     except OSError as error:
-        why_unknown[field] = f"{field}: {error.filename or ''} {error.strerror}"
+        why_unknown[field] = about(field, f"{error.filename or ''} {error.strerror}")
     except ValueError as error:
-        why_unknown[field] = f"{field}: {error}"
+        why_unknown[field] = about(field, error)
     return None
 
 

@@ -13,6 +13,7 @@ from kvmha.policy.cluster_snapshot import GUEST, REPLICA
 from kvmha.policy.failover import ERROR, NOTE, WARNING, Caution, FailureEvent
 from kvmha.policy.scheduler_plan import PlannedTransition
 from kvmha.policy.whatif_answer import DOWN, HELD, STOPS, Answer, SimulatedEvents
+from kvmha.remedy import problem_of
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import simulated_events
@@ -295,9 +296,7 @@ def guests_left_down(new: Callable[[str], Simulation], snapshot: ClusterSnapshot
 
     def find_stopped(node: str) -> dict[str, str]:
         phase = new(node).run(["kill", node]).phases[-1]
-        explained = {
-            each.subject: each.said.partition(": ")[2] for each in phase.cautions if each.code == "not-recovered"
-        }
+        explained = {each.subject: problem_of(each.said) for each in phase.cautions if each.code == "not-recovered"}
         return {
             fate.name: explained.get(fate.name, fate.said)
             for fate in phase.fates

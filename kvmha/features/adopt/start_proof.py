@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.host import CommandError
+from kvmha.nodes import relayed_messages
 from kvmha.nodes.parallel import run_parallel
 from kvmha.ocf.agent import OcfError
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import advise, with_remedy, without_subject
 from kvmha.resources.virtual_domain import definition, validation
 from kvmha.tools import ssh
 from kvmha.tools.pacemaker import crm_resource
@@ -64,7 +65,9 @@ class StartProof:
         for node, verdict in zip(online, run_parallel(*(functools.partial(query, node) for node in online))):
             notes += [f"{node}: " + note for note in verdict.notes]
             if verdict.refusal:
-                refusing.setdefault(verdict.refusal.removeprefix(f"{swap.resource}: "), []).append(node)
+                refusing.setdefault(without_subject(swap.resource, relayed_messages.parse(verdict.refusal)), []).append(
+                    node
+                )
         refusals = [f"would not start on {', '.join(sorted(names))}: {why}" for why, names in refusing.items()]
         return swap.replace(notes=(*swap.notes, *notes), refusals=(*swap.refusals, *refusals))
 

@@ -14,14 +14,14 @@ from kvmha.cluster import check, facts
 from kvmha.cluster.description import cluster_yaml, pool_resources
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
-from kvmha.errors import UserError
+from kvmha.errors import ObjectionsError, UserError
 from kvmha.features.apply import apply_plan, apply_steps, conversion, drbd_ties
 from kvmha.features.apply.described_definitions import read_definitions
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.record import Record
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import definition_changes, pool_disks
@@ -100,7 +100,7 @@ def refuse_check_errors(wanted: WantedCluster, options: ApplyOptions) -> list[st
     errors = list_check_errors(wanted)
     if errors and not options.overrides_check:
         remedy = "correct the description, or continue with --override-check"
-        raise UserError(join("\n", (*errors, f"nothing was changed ({remedy})")))
+        raise ObjectionsError(errors, remedy)
     return errors
 
 

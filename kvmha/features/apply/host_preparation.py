@@ -12,7 +12,7 @@ from kvmha import package_names, running_command
 from kvmha.actions.guest_config.restart_maintenance import SETUP_LOCK
 from kvmha.cluster.description import node_files, render
 from kvmha.cluster.state.node_facts import CIB_COPY
-from kvmha.errors import UserError
+from kvmha.errors import ObjectionsError
 from kvmha.features.apply import certificates, host_ports, host_requirements, host_survey, new_thin_pools
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.corosync_nodes import find_nodes
@@ -21,7 +21,7 @@ from kvmha.features.apply.root_shell import RootShell
 from kvmha.nodes import lock
 from kvmha.policy import thin_layout
 from kvmha.record import Record
-from kvmha.remedy import advise, join, with_remedy
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf
 
 if TYPE_CHECKING:
@@ -244,4 +244,4 @@ def refuse(errors: Iterable[str]) -> None:
     """Raise UserError if there are errors."""
     lines = list(errors)
     if lines:
-        raise UserError(join("\n", (*lines, "nothing was changed")))
+        raise ObjectionsError(lines)

@@ -26,7 +26,7 @@ from kvmha.features.backup.backup_job import URI
 from kvmha.features.backup.leaving_guest import SHUTTING_DOWN as SHUTTING_DOWN
 from kvmha.features.backup.leaving_guest import LeavingGuest
 from kvmha.features.backup.schedule import BackupOutcome
-from kvmha.nodes import lock, own_name
+from kvmha.nodes import lock, own_name, relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf import state_file
 from kvmha.policy import backup_plan
@@ -180,7 +180,9 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
 
 def _require_record(outcome: BackupOutcome) -> BackupRecord:
     if outcome.record is None:
-        raise ViewError(outcome.guest, f"not backed up: {outcome.failure.replace(f'{outcome.guest}: ', '', 1)}")
+        raise ViewError(
+            outcome.guest, f"not backed up: {relayed_messages.without_name(outcome.guest, outcome.failure)}"
+        )
     return outcome.record
 
 

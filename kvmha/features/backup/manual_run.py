@@ -15,6 +15,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.features.backup import alerts, run, schedule
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import CommandError
+from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import backup_plan, sent_changes
 from kvmha.policy.claims import READ
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
     from kvmha.actions.command_frame.progress import Say
     from kvmha.host import Host
 
-ERROR_PREFIX = "kvmha: "
 """What each error of the command line begins with."""
 
 
@@ -123,8 +123,8 @@ class _NodeOutput:
             self.json_lines.append(line)
         elif line.startswith(sent_changes.PREFIX):
             self._say(line)
-        elif line.startswith(ERROR_PREFIX):
-            self.last_message = line.strip().removeprefix(ERROR_PREFIX)
+        elif relayed_messages.is_error(line):
+            self.last_message = relayed_messages.parse_error(line.strip())
             self._has_error = True
         elif line.strip():
             # An error may have more lines, of which the first has the reason.

@@ -30,6 +30,7 @@ from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.errors import UserError, no_such
 from kvmha.features.drill import catalogue, faults, inject
 from kvmha.host import CommandError
+from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.policy import timing
 from kvmha.policy.drill_gates import Gate
@@ -240,7 +241,7 @@ def check_targets(access: NodeAccess, drill: Drill, order: DrillOrder, inputs: D
             return Gate(name=TARGET, is_open=False, said=f"{node}: {error}", remedy="make it reachable by ssh")
         lines = [line.strip() for line in (done.out if done.rc == 0 else done.err).splitlines() if line.strip()]
         if done.rc != 0:
-            reason = lines[-1].removeprefix("kvmha: ") if lines else f"exited with {done.rc}"
+            reason = relayed_messages.parse_error(lines[-1]) if lines else f"exited with {done.rc}"
             return Gate(name=TARGET, is_open=False, said=reason[:300], remedy=f"choose another drill than {drill.name}")
         answers.append(f"{node}: {lines[-1]}" if lines else node)
     return Gate(name=TARGET, is_open=True, said="; ".join(answers))

@@ -18,6 +18,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests import console_holder
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
+from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise
@@ -193,7 +194,11 @@ def serve_screen(host: Host, name: str, announce: Callable[[str], None], warn: C
     access, node = _find_node(host, name)
     done = access.run(node, *_at_node(name, CHECK), timeout=CHECK_TIMEOUT_S, ok=None)
     if done.rc:
-        raise _unreached_error(node) if done.rc == UNREACHED else UserError(done.err.strip().removeprefix("kvmha: "))
+        raise (
+            _unreached_error(node)
+            if done.rc == UNREACHED
+            else UserError(relayed_messages.parse_error(done.err.strip()))
+        )
     # The path of a socket has 107 bytes at most.
     path = f"{FOLDER}/{name if len(name) < 80 else os.getpid()}"
     os.makedirs(FOLDER, mode=0o700, exist_ok=True)

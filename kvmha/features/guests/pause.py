@@ -15,6 +15,7 @@ from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.errors import UserError
 from kvmha.features.guests.run_states import gather_run_states
 from kvmha.host import CommandError
+from kvmha.nodes import relayed_messages
 from kvmha.policy import guest_state, run_state
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
@@ -109,7 +110,7 @@ class _ActiveGuest:
         if self.run_state == run_state.BLOCKED:
             raise UserError(about(name, "a failure has blocked it"), advise(start, "clears that"))
         if self.run_state == run_state.FROZEN:
-            raise UserError(remark)
+            raise UserError(relayed_messages.parse(remark))
         resource = status.resource(name)
         # A guest's first monitor is shown as under way.
         if resource is None or self.run_state not in (run_state.RUNNING, "monitoring", *run_state.STANDSTILLS):

@@ -24,7 +24,7 @@ from kvmha.interruption import Undisturbed
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import CONTROL, MIGRATE, STOP
 from kvmha.record import Record
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.storage import left_disks
 from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate, rest
 from kvmha.tools.pacemaker.cib import guest_definitions, guest_order, kept_stopped, move_constraint, target_role
@@ -102,7 +102,7 @@ def switch_guests(
             yield switch_guest(host, name, verb, options, is_forced=is_forced, along=names)
         except (UserError, CommandError) as error:
             result: PowerResult = REFUSED if isinstance(error, UserError) else FAILED
-            yield PowerChange(guest=name, result=result, error=f"{name}: {str(error).removeprefix(f'{name}: ')}")
+            yield PowerChange(guest=name, result=result, error=with_subject(name, error))
 
 
 def switch_guest(
@@ -388,7 +388,7 @@ class GuestPower:
         then = list_stopping(after) - {self._name}
         others = sorted(then - list_stopping(self._live)) if then else []
         guests = {resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS} - {*self._along}
-        self._store.refuse([f"{other}: {verb} with {self._name}" for other in others if other in guests])
+        self._store.refuse([about(other, f"{verb} with {self._name}") for other in others if other in guests])
         if others:
             self._options.report(f"{self._name}: also {verb}: {', '.join(others)}")
 

@@ -12,7 +12,7 @@ from kvmha.actions.command_frame.frame import SAME_COMMAND
 from kvmha.actions.guest_config import change, guest_processor
 from kvmha.actions.guest_config.guest_store import claim_guests, query_cluster
 from kvmha.actions.guest_config.machine_fields import join_units, parse_memory, parse_vcpus
-from kvmha.errors import UserError
+from kvmha.errors import UNCHANGED, UserError
 from kvmha.features.guests import FOLDER, overview, resize
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
@@ -181,7 +181,7 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     host.write(path, before, mode=0o600)
     code = host.run_interactive(*command, path)
     if code != 0:
-        raise UserError(about(editor, f"exited with {code} (nothing was changed; your text is in {path})"))
+        raise UserError(about(editor, f"exited with {code}"), UNCHANGED, f"your text is in {path}")
     text = definition.read_file(host, path)
     if text == before:
         host.remove(path)

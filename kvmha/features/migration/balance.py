@@ -28,7 +28,7 @@ from kvmha.policy.formats import format_duration
 from kvmha.policy.guest_performance import measure_performance
 from kvmha.policy.migration_preflight import BACKUP
 from kvmha.record import plain
-from kvmha.remedy import about, advise, join, with_remedy
+from kvmha.remedy import about, advise, join, with_remedy, without_subject
 from kvmha.stored_json import from_plain
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
@@ -108,7 +108,7 @@ class Balance:
             with operate(self.host, "balance", move.guest, kind=MIGRATE):
                 return self._move(move)
         except lock.HeldError as error:
-            self._stay(move, str(error).removeprefix(f"{move.guest}: "))
+            self._stay(move, without_subject(move.guest, error))
             return False
 
     def _move(self, move: Move) -> bool:
@@ -117,7 +117,7 @@ class Balance:
             guest = context.guest(move.guest)
             plan, seconds = plan_live_migration(context, guest, move.source, move.target)
         except UserError as error:
-            self._stay(move, str(error).removeprefix(f"{move.guest}: "))
+            self._stay(move, without_subject(move.guest, error))
             return False
         why = "which it prefers" if move.why == balance.HOME else f"as {move.source} is short of processors"
         self.reporter.progress(f"{move.guest}: to {move.target}, {why}; live, {seconds:.0f} s")

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.cluster_source import read_applied_description
-from kvmha.errors import UserError
+from kvmha.errors import UNCHANGED, UserError
 from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.members import read_node_names
@@ -161,8 +161,8 @@ def _refuse_unreachable(access: NodeAccess, nodes: list[str]) -> None:
         try:
             access.run(node, "kvmha", "cluster", "shutdown", "--help", timeout=LOGIN_TIMEOUT_S)
         except CommandError as error:
-            remedy = "check that root can log in there by ssh, and that kvmha there is up to date; nothing was changed"
-            raise UserError(about(node, f"cannot be shut down from here: {error} ({remedy})")) from None
+            remedy = "check that root can log in there by ssh, and that kvmha there is up to date"
+            raise UserError(about(node, f"cannot be shut down from here: {error}"), remedy, UNCHANGED) from None
 
     run_parallel(*(partial(check, node) for node in nodes))
 

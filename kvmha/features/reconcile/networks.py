@@ -21,6 +21,7 @@ from kvmha.features.reconcile.ports import put_ports_back
 from kvmha.ocf import state_file
 from kvmha.policy import cut_networks
 from kvmha.policy.claims import MIGRATE
+from kvmha.remedy import without_subject
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
 from kvmha.tools.pacemaker import consent
@@ -173,7 +174,7 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
             _migrate(host, guest.id, targets, cut[context.here], say)
         except UserError as error:
             _postpone(host, guest.id, REFUSED_S)
-            say(f"{guest.id}: stays without its network: {str(error).removeprefix(f'{guest.id}: ')}")
+            say(f"{guest.id}: stays without its network: {without_subject(guest.id, error)}")
         else:
             apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
             break

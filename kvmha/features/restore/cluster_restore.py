@@ -19,7 +19,7 @@ from kvmha.host import CommandError
 from kvmha.policy import backup_records, site_pull
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.tools.pacemaker.cib import own_properties
 
 if TYPE_CHECKING:
@@ -148,5 +148,4 @@ def describe_outcome(backup: Backup, restored: guest_restore.RestoredGuest) -> G
 
 
 def _fail(backup: Backup, error: Exception) -> GuestOutcome:
-    text = str(error) if str(error).startswith(f"{backup.guest}:") else f"{backup.guest}: {error}"
-    return GuestOutcome(guest=backup.guest, result=FAILED, backup=backup, error=text)
+    return GuestOutcome(guest=backup.guest, result=FAILED, backup=backup, error=with_subject(backup.guest, error))

@@ -117,5 +117,5 @@ def _find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequen
         definition = read_definition(host, cib.query_document(host), backup.guest)
     except UserError as error:
         remedy = "--as FOLDER writes its disks and its definition to files, for kvmha guest add"
-        raise UserError(f"{error}; --add adds it from the backup, if it runs nowhere else; {remedy}") from None
+        raise UserError(str(error) + f"; --add adds it from the backup, if it runs nowhere else; {remedy}") from None
     return restore_checks.find_objections(host, restic, backup, targets, definition)

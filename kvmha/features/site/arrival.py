@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha import system_log
 from kvmha.actions.command_frame import guest_watch
-from kvmha.actions.command_frame.frame import TYPED, step_environment
+from kvmha.actions.command_frame.frame import step_environment
 from kvmha.actions.guest_config.guest_store import START_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.features.site.link import SiteError
 from kvmha.host import CommandError
+from kvmha.nodes import relayed_messages
 from kvmha.policy.site_messages import Arrival
 from kvmha.remedy import about
 from kvmha.tools.network import service_probe
@@ -41,7 +42,9 @@ def log(guest: str, text: str) -> None:
 
 def describe_failure(guest: str, error: Exception) -> Arrival:
     """Return the result of a move that has begun and failed. Another node knows only what it has changed itself."""
-    return Arrival(guest=guest, error=TYPED.sub("", str(error)))
+    if isinstance(error, UserError):
+        error.is_unchanged = False
+    return Arrival(guest=guest, error=relayed_messages.without_unchanged(str(error)))
 
 
 def find_hook_error(host: Host, settings: SiteSettings) -> str:

@@ -23,7 +23,7 @@ from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_pull import list_backdated
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, UNDONE
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise, subject_of, with_remedy, with_subject
 from kvmha.tools.domain.disks import parse_hard_disks
 
 if TYPE_CHECKING:
@@ -142,8 +142,8 @@ class EarlierPoints:
         """Make the checks of ``Standby.check_start`` for a backup whose disks the replica may not all have yet."""
         disks = {target: disk for target, disk in replica.disks.items() if target in backup.disks}
         notes = self._standby.check_start(replica.replace(disks=disks), self.read(backup), needs_place=needs_place)
-        coming = tuple(f"{target}: " for target in backup.disks.keys() - disks.keys())
-        return tuple(note for note in notes if not note.startswith(coming))
+        coming = backup.disks.keys() - disks.keys()
+        return tuple(note for note in notes if subject_of(note) not in coming)
 
     def check(self, replica: Replica) -> StoredGuest | None:
         """Return the guest that a switch would go back to, if any, and say so; change nothing."""
@@ -165,7 +165,7 @@ class EarlierPoints:
             self._refuse_left_out(replica, parse_hard_disks(xml).keys() - standby.backup.of_guest(guest).without)
         refuse_unwritable(self.own)
         for note in self.check_start(replica, backup):
-            standby.report(f"{guest}: {note.removeprefix(f'{guest}: ')}")
+            standby.report(with_subject(guest, note))
         made_at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(backup.at))
         standby.report(f"{guest}: goes back to backup {backup.id} of {made_at}; its later data stay in backups")
         return self.read(backup)

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.nodes import lock
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -40,7 +41,7 @@ def claim_guest(
     with operate(host, verb, guest, kind=kind, wait_s=wait_s, say=say, is_background=is_background) as operation:
 
         def hold_lock() -> contextlib.AbstractContextManager[None]:
-            operation.hold_old_lock(f"{side}-{guest}", nodes, f"{guest}: {WORK[side]}")
+            operation.hold_old_lock(f"{side}-{guest}", nodes, about(guest, WORK[side]))
             return contextlib.nullcontext()
 
         with lock.hold_when_free(host, hold_lock, wait_s, say, meanwhile=meanwhile):

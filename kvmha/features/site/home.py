@@ -17,7 +17,7 @@ from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.disk_marks import SAME, judge_marks
 from kvmha.policy.site_switch import TurnError, is_over, is_same_time
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise, problem_of, with_remedy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -112,10 +112,11 @@ def keep_aside(home: HomeCluster, taken: Taken) -> Absence:
 
 def format_aside(guest: str, home: str, backup: str) -> str:
     """Return where a guest's lost data are."""
-    return (
-        f"{guest}: what it last wrote at {home} is kept there in the protected backup {backup} (for single files, run "
+    return about(
+        guest,
+        f"what it last wrote at {home} is kept there in the protected backup {backup} (for single files, run "
         f"kvmha backup files {guest} PATH --id {backup}; for a whole guest, kvmha backup restore {guest} --id {backup} "
-        f"--new {guest}-old)"
+        f"--new {guest}-old)",
     )
 
 
@@ -170,7 +171,7 @@ def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *
             home.go_on(guest)
             aside = disks.keep_foreign(guest, plan)
             changed = f"{guest}: its disks at {home.name} were changed while it was away"
-            home.alert(guest, f"{changed}; {format_aside(guest, home.name, aside).removeprefix(f'{guest}: ')}")
+            home.alert(guest, f"{changed}; {problem_of(format_aside(guest, home.name, aside))}")
             absence = absence.replace(aside=absence.aside or aside)
         _update(home, taken, next_at=at, aside=absence.aside)
         disks.write(guest, plan)

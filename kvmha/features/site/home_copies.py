@@ -17,7 +17,7 @@ from kvmha.policy import site_pull
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import READ
 from kvmha.policy.site_switch import Taken, find_departure, is_over, is_same_time
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy, without_subject
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -46,7 +46,7 @@ def describe_other_name(cluster: HomeCluster, guest: HomeGuest) -> str:
     if not guest.absence.is_away or name in ("", guest.guest):
         return ""
     return with_remedy(
-        f"{guest.guest}: is called {name} at {cluster.standby}, so its backups from there cannot be used here",
+        about(guest.guest, f"is called {name} at {cluster.standby}, so its backups from there cannot be used here"),
         "run " + advise(f"kvmha guest rename {guest.guest} {name}") + " first",
     )
 
@@ -89,7 +89,7 @@ def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[Ho
         except FAILURES as error:
             result = FAILED
             message = str(error)
-        yield PullOutcome(guest=name, result=result, message=message.removeprefix(f"{name}: "))
+        yield PullOutcome(guest=name, result=result, message=without_subject(name, message))
 
 
 def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_real: bool) -> tuple[PullResult, str]:

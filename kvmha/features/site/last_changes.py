@@ -15,6 +15,7 @@ from kvmha.features.backup.last_backup import SHUTTING_DOWN
 from kvmha.features.site.pull import Puller
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.policy.sent_changes import PREFIX
+from kvmha.remedy import without_subject
 
 if TYPE_CHECKING:
     from kvmha.features.site.standby import Standby
@@ -25,7 +26,7 @@ UNUSABLE = (*FAILURES, ValueError)
 
 def format_unused(guest: str, error: Exception) -> str:
     """Return why the blocks are dropped."""
-    reason = str(error).removeprefix(f"{guest}: ")
+    reason = without_subject(guest, error)
     return (
         f"{guest}: direct transfer of changed blocks is not possible: {reason} (nothing to do: its final backup is "
         "copied from the repository instead)"

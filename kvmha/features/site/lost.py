@@ -21,6 +21,7 @@ from kvmha.policy.site import REPLICA, TAKEN, TAKING, age_s
 from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
 from kvmha.record import Record
+from kvmha.remedy import with_subject
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -161,7 +162,7 @@ class LostSwitch:
             return
         stored = switch.read_complete_backup(standby, replica.replace(backup=replica.next_backup or replica.backup))
         for note in standby.check_start(replica, stored):
-            standby.report(f"{replica.guest}: {note.removeprefix(f'{replica.guest}: ')}")
+            standby.report(with_subject(replica.guest, note))
         self._stored[replica.guest] = stored
 
     def start(self, quotes: Sequence[Quote], *, wait_s: float) -> list[Arrival]:

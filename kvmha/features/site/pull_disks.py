@@ -16,6 +16,7 @@ from kvmha.host import CommandError
 from kvmha.policy.disk_marks import SAME, UNSEEN
 from kvmha.policy.site import list_disks
 from kvmha.policy.site_pull import format_uuid
+from kvmha.remedy import without_subject
 
 if TYPE_CHECKING:
     from kvmha.actions.backup_store.changes_receiver import Received
@@ -87,7 +88,7 @@ class DiskUpdate:
         try:
             self._write()
         except FAILURES as error:
-            reason = str(error).removeprefix(f"{self._replica.guest}: ")
+            reason = without_subject(self._replica.guest, error)
             try:
                 self._take_back()
             except FAILURES as second:

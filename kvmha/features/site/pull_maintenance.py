@@ -15,6 +15,7 @@ from kvmha.policy.backup_plan import ClusterBackups
 from kvmha.policy.backup_upkeep import RETRY_S
 from kvmha.policy.site import REPLICA, describe_pulled
 from kvmha.policy.site_status import NOT_BACKED_UP
+from kvmha.remedy import without_subject
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -43,7 +44,7 @@ def back_up_guests(standby: Standby, operation: Operation) -> Iterator[PullOutco
         except HeldError:
             continue
         except FAILURES as error:
-            message = failure = f"{NOT_BACKED_UP}: " + str(error).removeprefix(f"{guest}: ")
+            message = failure = f"{NOT_BACKED_UP}: " + without_subject(guest, error)
         if operation.proceed() and record is not None:
             fields = site_pull.note_failure(record, failure, standby.host.wall_clock())
             if guest in standby.read_state().replicas:

@@ -19,8 +19,9 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.pulled_backups import NAME
 from kvmha.policy.site import REPLICA, TAKING, Replica
 from kvmha.record import Record
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.tools.restic import RepositoryMissingError
+from kvmha.tools.restic.errors import PROGRAM as RESTIC
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -117,7 +118,7 @@ class PullRound:
         try:
             puller.refresh()
         except CommandError as error:
-            raise CommandError(("site.repository:",), str(error).removeprefix("restic: ")) from None
+            raise CommandError(("site.repository:",), without_subject(RESTIC, error)) from None
         made = [each for own in puller.guests.values() for each in own if not each.pulled_at]
         latest = max(site_pull.list_counting(made, now), key=lambda backup: backup.at, default=None)
         # The pull of its guest says what is wrong with it.
@@ -314,7 +315,7 @@ class PullRound:
                     )
                 return work(known or self._plan_replica(guest), known is None)
         except FAILURES as error:
-            reason = str(error).removeprefix(f"{guest}: ")
+            reason = without_subject(guest, error)
             is_held = isinstance(error, HeldError)
             if not is_held:
                 on_failure(guest, reason)
@@ -412,7 +413,7 @@ class PullRound:
         try:
             notes = self._standby.check_start(replica, pull.read_stored(self._standby, replica))
         except UserError as error:
-            return str(site_pull.note_failure(replica, str(error).removeprefix(f"{replica.guest}: "), 0.0)["failure"])
+            return str(site_pull.note_failure(replica, without_subject(replica.guest, error), 0.0)["failure"])
         if not self._is_due:
             for note in notes:
                 self._standby.report(f"{replica.guest}: at {self._standby.name}: {note}")

@@ -27,7 +27,7 @@ from kvmha.policy.backup_records import FAILED, ProofRecord
 from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
 from kvmha.policy.site_pull import format_pull_condition
 from kvmha.record import Record
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.storage import layers
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
@@ -137,7 +137,7 @@ def _find_lack(replica: Replica, points: EarlierPoints) -> str:
     try:
         points.choose(replica)
     except UserError as error:
-        return str(error).removeprefix(f"{replica.guest}: ")
+        return without_subject(replica.guest, error)
     return ""
 
 
@@ -176,7 +176,7 @@ class _Run:
         try:
             return self._plan_copy(replica)
         except UserError as error:
-            reason = str(error).removeprefix(f"{guest}: ")
+            reason = without_subject(guest, error)
             self._add_result(guest, ProofRecord(at=now, id=replica.backup, state=FAILED, said=reason))
             return None
 

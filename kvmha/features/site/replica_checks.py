@@ -17,7 +17,7 @@ from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
 from kvmha.policy import disk_marks
 from kvmha.policy.disk_marks import SAME, UNSEEN, WRITTEN
 from kvmha.policy.site_switch import UNDONE
-from kvmha.remedy import about, advise
+from kvmha.remedy import about, advise, without_subject
 from kvmha.tools.restic import RepositoryLockedError
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
             own = open_repository(standby.host, standby.backup, is_read_only=True)
             return _compare_all(standby, own, replica, find_backup(own, replica))
         except FAILURES as error:
-            reason = str(error).removeprefix(f"{replica.guest}: ")
+            reason = without_subject(replica.guest, error)
         if verdict == WRITTEN or standby.find(replica.guest).damage:
             raise UserError(
                 about(

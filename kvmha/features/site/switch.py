@@ -22,7 +22,7 @@ from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
 from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE, clean_text
 from kvmha.policy.site_pull import format_pull_condition
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_done, is_same_time, name_taken
-from kvmha.remedy import about, advise, join, with_remedy
+from kvmha.remedy import about, advise, join, with_remedy, with_subject, without_subject
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -148,7 +148,7 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
                 _check_at_home(link, guests, replica)
             if not earlier:
                 for note in standby.check_start(replica, stored, needs_place=name in waiting):
-                    say(f"{name}: {note.removeprefix(f'{name}: ')}")
+                    say(with_subject(name, note))
             chosen[name] = stored
         except UserError as error:
             errors.append(str(error))
@@ -188,7 +188,7 @@ def record_failure(standby: Standby, guest: str) -> Iterator[Replica]:
         with contextlib.suppress(UserError, CommandError, OSError):
             replica = standby.find(guest)
             if replica.state != REPLICA and not is_done(replica):
-                reason = str(error).partition("\n")[0].removeprefix(f"{guest}: ")
+                reason = without_subject(guest, error).partition("\n")[0]
                 standby.update(guest, switch_failure=clean_text(reason))
         raise
 
@@ -270,7 +270,8 @@ def advise_on_failure(guest: str, home: str) -> Iterator[None]:
     except (UserError, CommandError) as error:
         raise SiteError(
             with_remedy(
-                f"{error}\n{guest}: its switch is not complete, and it may be down", format_switch_remedies(guest, home)
+                str(error) + f"\n{guest}: its switch is not complete, and it may be down",
+                format_switch_remedies(guest, home),
             )
         ) from None
 

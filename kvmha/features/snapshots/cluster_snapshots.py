@@ -14,7 +14,7 @@ from kvmha.nodes import own_name
 from kvmha.policy.claims import READ
 from kvmha.policy.disk_snapshots import BACKUP, DiskSnapshot, join_parts
 from kvmha.record import Record
-from kvmha.remedy import about, advise
+from kvmha.remedy import about, advise, without_subject
 from kvmha.tools.pacemaker import cib
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class ClusterSnapshots:
                 for stored in self._find_in_images(document, resource).values():
                     self._add_images(stored)
             except (CommandError, UserError) as error:
-                reason = str(error).removeprefix(f"{resource.name}: ")
+                reason = without_subject(resource.name, error)
                 self.problems.append(f"{resource.name}: cannot list the snapshots in its images: {reason}")
         for name in sorted({name for name, _id in self._by_key}):
             self._add_records(SnapshotRecords(host, cluster, document, name), name)

@@ -14,7 +14,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE, READ, describe
 from kvmha.policy.migration_preflight import RETURNS
-from kvmha.remedy import about
+from kvmha.remedy import about, without_subject
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 
@@ -98,7 +98,7 @@ class GuestMoves:
             with operate(self.host, "update run", name, kind=MIGRATE, wait_s=CLAIM_WAIT_S, say=self.reporter.progress):
                 return self._migrate(name, target)
         except HeldError as error:
-            return str(error).removeprefix(f"{name}: ")
+            return without_subject(name, error)
 
     def _migrate(self, name: str, target: str) -> str:
         context = MigrationContext(self.host)
@@ -108,7 +108,7 @@ class GuestMoves:
         try:
             plan = plan_migration(context, guest, target)
         except UserError as error:
-            return str(error).removeprefix(f"{name}: ")
+            return without_subject(name, error)
         # That the cluster would move it back speaks against a move of its own, and not against a trial.
         returns = {reason.said for reason in plan.preflight.reasons if reason.code == RETURNS}
         refusals = [refusal for refusal in plan.refusals if refusal not in returns]

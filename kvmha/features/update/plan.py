@@ -13,6 +13,7 @@ from kvmha.features.update import node_packages
 from kvmha.host import CommandError
 from kvmha.policy import drill_gates, package_updates
 from kvmha.policy.update_plan import DEFAULT_BOOT_S, NodeUpdatePlan, order_nodes
+from kvmha.remedy import without_subject
 from kvmha.tools.pacemaker import cib, crm_mon
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ def plan_update(access: NodeAccess, nodes: Sequence[str], *, is_dry_run: bool = 
     plans = []
     for node, answer in zip(ordered, answers):
         if isinstance(answer, (UserError, CommandError)):
-            plans.append(NodeUpdatePlan(node=node, problems=(str(answer).removeprefix(f"{node}: "),)))
+            plans.append(NodeUpdatePlan(node=node, problems=(without_subject(node, answer),)))
         elif isinstance(answer, BaseException):
             raise answer
         else:
@@ -72,7 +73,7 @@ def compare_packages(access: NodeAccess) -> tuple[str, ...]:
         try:
             installed[node] = node_packages.query_installed(access, node, node_packages.find_manager(access, node))
         except (CommandError, UserError) as error:
-            silent.append(f"not known of {node}: {str(error).removeprefix(f'{node}: ')}")
+            silent.append(f"not known of {node}: {without_subject(node, error)}")
     return (*silent, *package_updates.find_differences(installed))
 
 
@@ -88,7 +89,7 @@ def _add_drain(context: MigrationContext, plan: NodeUpdatePlan) -> NodeUpdatePla
     try:
         drain = plan_drain(context, plan.node)
     except UserError as error:
-        return plan.replace(problems=(*plan.problems, str(error).removeprefix(f"{plan.node}: ")))
+        return plan.replace(problems=(*plan.problems, without_subject(plan.node, error)))
     return plan.replace(moves=drain.plan.items, drain_s=drain.plan.seconds, problems=(*plan.problems, *drain.refusals))
 
 

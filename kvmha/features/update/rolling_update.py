@@ -8,7 +8,7 @@ from kvmha import alert
 from kvmha.actions.command_frame.frame import operate
 from kvmha.alert import Alert
 from kvmha.cluster.state import preconditions
-from kvmha.errors import UserError
+from kvmha.errors import UNCHANGED, UserError
 from kvmha.features.drill import orphaned
 from kvmha.features.update import cluster_record, handover, node_membership
 from kvmha.features.update import plan as update_plan
@@ -164,7 +164,7 @@ class RollingUpdate:
         self.show_plans(plans)
         problems = [f"{plan.node}: {problem}" for plan in plans for problem in plan.problems]
         if problems:
-            raise UserError(f"nothing was changed: {'; '.join(problems)}")
+            raise UserError(f"{UNCHANGED}: {'; '.join(problems)}", says_unchanged=True)
         return plans
 
     def _describe_idle_nodes(self, plans: Sequence[NodeUpdatePlan]) -> UpdateResult:

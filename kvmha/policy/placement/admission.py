@@ -21,6 +21,7 @@ from kvmha.policy.placement.hosts_and_guests import (
 from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan, plan_losses, plan_server_room_losses
 from kvmha.policy.replica import UP_TO_DATE
 from kvmha.record import Record
+from kvmha.remedy import about
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -144,7 +145,7 @@ def _stranded_reason(lost: tuple[str, ...], stranded: StrandedGuest, server_room
         subject=guest,
         place=lost[0],
         numbers={} if short is None else {"short": short},
-        said=f"{guest}: would no longer fit after a loss of {what}{lacks}; without this change the guest fits",
+        said=about(guest, f"would no longer fit after a loss of {what}{lacks}; without this change the guest fits"),
     )
 
 

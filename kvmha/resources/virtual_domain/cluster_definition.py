@@ -9,6 +9,7 @@ from __future__ import annotations
 from kvmha.host import CommandError, CommandMissing
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
+from kvmha.remedy import about
 from kvmha.tools.domain import DomainXmlError, forgets_tpm, parse_identity
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
@@ -75,13 +76,15 @@ def describe_own_definition(agent: VirtualDomain, guest: GuestIdentity) -> str:
     name = guest.name
     node = agent.env.node or "this node"
     if _would_lose_tpm(agent, guest):
-        return (
-            f"{name}: its definition on {node} keeps its TPM (after the next stop: virsh undefine --keep-nvram "
-            f"--keep-tpm {name})"
+        return about(
+            name,
+            f"its definition on {node} keeps its TPM (after the next stop: virsh undefine --keep-nvram "
+            f"--keep-tpm {name})",
         )
-    return (
-        f"{name}: edited by virsh on {node} only (kvmha guest take {name} keeps that, virsh undefine --keep-nvram "
-        f"{name} drops it)"
+    return about(
+        name,
+        f"edited by virsh on {node} only (kvmha guest take {name} keeps that, virsh undefine --keep-nvram "
+        f"{name} drops it)",
     )
 
 
@@ -105,9 +108,9 @@ def _query_definition(agent: VirtualDomain, *, timeout: float) -> tuple[GuestIde
     try:
         guest = parse_identity(xml.encode())
     except DomainXmlError as error:
-        raise OcfError(codes.ERR_INSTALLED, f"{name}: the cluster's definition cannot be used: {error}") from None
+        raise OcfError(codes.ERR_INSTALLED, about(name, f"the cluster's definition cannot be used: {error}")) from None
     if guest.name != name:
-        raise OcfError(codes.ERR_INSTALLED, f"{name}: its definition in the cluster has the name {guest.name}")
+        raise OcfError(codes.ERR_INSTALLED, about(name, f"its definition in the cluster has the name {guest.name}"))
     return guest, xml, copy
 
 
@@ -116,11 +119,11 @@ def query_stored(agent: VirtualDomain, name: str, *, timeout: float) -> tuple[St
     try:
         stored = guest_definitions.query(agent.host, timeout=timeout).get(name)
     except DefinitionsError as error:
-        refusal = OcfError(codes.ERR_GENERIC, f"{name}: cannot read its definition: {error}")
+        refusal = OcfError(codes.ERR_GENERIC, about(name, f"cannot read its definition: {error}"))
     else:
         if stored is not None:
             return stored, None
-        refusal = OcfError(codes.ERR_INSTALLED, f"{name}: no definition in the cluster's configuration ({REMEDY})")
+        refusal = OcfError(codes.ERR_INSTALLED, about(name, f"no definition in the cluster's configuration ({REMEDY})"))
     from kvmha.storage import definition_copies
 
     host = agent.host

@@ -9,6 +9,7 @@ from kvmha.firmware import paths
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
+from kvmha.remedy import without_subject
 from kvmha.resources.virtual_domain import migration_parameters
 from kvmha.resources.virtual_domain.firmware_watch import FILE, RETRY_S, STATE_FILE, paths_of, read_stamp
 from kvmha.tools.qemu import qemu_process
@@ -100,7 +101,7 @@ def copy_running(agent: VirtualDomain) -> None:
         except (CommandError, OSError) as error:
             lacking = {}
             state["error"] = (
-                f"{_resource(agent)}: {firmware.what} not copied: {str(error).removeprefix(f'{_resource(agent)}: ')}"
+                f"{_resource(agent)}: {firmware.what} not copied: {without_subject(_resource(agent), error)}"
             )
         wait_s = RETRY_S if lacking or "error" in state else RECHECK_S
     state.update(due=f"{host.now() + wait_s:.0f}", trusted="1" if is_trusted else "")

@@ -11,6 +11,7 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
+from kvmha.remedy import without_subject
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.resources.virtual_domain.cluster_definition import query_stored
 from kvmha.resources.virtual_domain.running_disks import describe_difference, disks_by_target, is_same_disk
@@ -67,7 +68,7 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
                 return f"{target} is {new}, the cluster's definition says {old}: a restart would go to that ({remedy})"
     except OcfError as refusal:
         _mark_left_disks(agent, guest, before, running)
-        return refusal.reason.removeprefix(f"{guest.name}: ")
+        return without_subject(guest.name, refusal)
     except (CommandError, DomainXmlError, OSError) as error:
         return f"cannot compare its disks with the cluster's definition: {error}"
     try:

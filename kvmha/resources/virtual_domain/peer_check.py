@@ -221,7 +221,7 @@ def _peer_of(agent: VirtualDomain, status: ClusterStatus, node: NodeStatus) -> P
 
 def _with_answer(peer: PeerNode, answer: bool | BaseException) -> PeerNode:
     if isinstance(answer, CommandError):
-        return peer.replace(silence=str(answer).partition(" ")[2])
+        return peer.replace(silence=answer.problem)
     if isinstance(answer, BaseException):
         raise answer
     return peer.replace(answer=start_checks.ACTIVE if answer else start_checks.ABSENT)

@@ -95,8 +95,7 @@ class ServiceCheck:
 
     def _judge_failure(self, failure: Finding) -> Finding:
         run = self._run
-        label = self._guest.label
-        detail = failure.reason.removeprefix(f"{label}: ")
+        detail = failure.detail
         run.setdefault("began", f"{self._host.wall_clock():.0f}")
         if run.get("outcome") == GIVEN_UP:
             self._note_restarts(service_check.MOST_RESTARTS)

@@ -43,6 +43,8 @@ class Finding(Record):
 
     code: int = codes.SUCCESS
     reason: str = ""
+    detail: str = ""
+    """Of a probe that has failed, the reason without the guest's name."""
 
 
 def worse(first: Finding, second: Finding) -> Finding:
@@ -71,7 +73,8 @@ def run_probes(agent: VirtualDomain, label: str, reserve: float) -> Finding:
 def run_probe(agent: VirtualDomain, label: str, probe: str, seconds: float) -> Finding:
     """Make one probe; ``label`` names the guest in the reason."""
     is_own = is_address(probe) or probe == agent.param("service_probe")
-    return (_probe_address if is_own else _run_script)(agent, label, probe, seconds)
+    finding = _probe_address(agent, label, probe, seconds) if is_own else _run_script(agent, probe, seconds)
+    return finding.replace(reason=f"{label}: {finding.detail}") if finding.detail else finding
 
 
 def _probe_address(agent: VirtualDomain, label: str, probe: str, seconds: float) -> Finding:
@@ -90,13 +93,13 @@ def _probe_address(agent: VirtualDomain, label: str, probe: str, seconds: float)
     findings = []
     for position, address in enumerate(addresses):
         share = max((deadline - agent.host.now()) / (len(addresses) - position), 0.1)
-        failed = Finding(code=codes.ERR_GENERIC, reason=f"{label}: {probe}")
+        failed = Finding(code=codes.ERR_GENERIC, detail=probe)
         try:
             error = service_probe.query(agent.host, service, share, address=address)
         except (CommandTimeout, OSError) as silence:
             findings.append(_judge_silence(agent, silence, failed, unasked))
         else:
-            return Finding() if error is None else failed.replace(reason=f"{failed.reason}: {error}")
+            return Finding() if error is None else failed.replace(detail=f"{failed.detail}: {error}")
     # Of a name with several addresses, one that this node can reach counts.
     return next((each for each in findings if each.code == codes.ERR_GENERIC), findings[0])
 
@@ -104,15 +107,15 @@ def _probe_address(agent: VirtualDomain, label: str, probe: str, seconds: float)
 def _judge_silence(agent: VirtualDomain, error: Exception, failed: Finding, unasked: str) -> Finding:
     if not isinstance(error, OSError) or error.errno is None:
         # Our timeout, or the socket's.
-        return _excuse_if_short(agent, failed.replace(reason=f"{failed.reason}: no answer"))
+        return _excuse_if_short(agent, failed.replace(detail=f"{failed.detail}: no answer"))
     # The resolver's numbers are negative.
     if error.errno in OWN_ERRORS or error.errno < 0:
         return Finding(code=codes.DEGRADED, reason=f"{unasked}: {error.strerror}")
-    return failed.replace(reason=f"{failed.reason}: {error.strerror}")
+    return failed.replace(detail=f"{failed.detail}: {error.strerror}")
 
 
-def _run_script(agent: VirtualDomain, label: str, script: str, seconds: float) -> Finding:
-    failed = Finding(code=codes.ERR_GENERIC, reason=f"{label}: {script} ")
+def _run_script(agent: VirtualDomain, script: str, seconds: float) -> Finding:
+    failed = Finding(code=codes.ERR_GENERIC, detail=f"{script} ")
     if not script.startswith("/"):
         return Finding(code=codes.DEGRADED, reason=f'monitor_scripts="{script}" was not run: not an absolute path')
     try:
@@ -121,24 +124,24 @@ def _run_script(agent: VirtualDomain, label: str, script: str, seconds: float) -
         problem = error.strerror if isinstance(error, OSError) else "no such program"
         return Finding(code=codes.DEGRADED, reason=f"monitor_scripts={script} cannot be run: {problem}")
     except CommandTimeout:
-        return _excuse_if_short(agent, failed.replace(reason=f"{failed.reason}did not end within {seconds:.0f} s"))
+        return _excuse_if_short(agent, failed.replace(detail=f"{failed.detail}did not end within {seconds:.0f} s"))
     except CommandFailed as error:
         lines = [line for line in (error.done.err or error.done.out).splitlines() if line.strip()]
         if error.done.rc < 0:
             return _excuse_if_short(
-                agent, failed.replace(reason=f"{failed.reason}was killed by signal {-error.done.rc}")
+                agent, failed.replace(detail=f"{failed.detail}was killed by signal {-error.done.rc}")
             )
         output = f": {lines[-1].strip()}" if lines else " and printed nothing"
-        return failed.replace(reason=f"{failed.reason}exited with {error.done.rc}{output}")
+        return failed.replace(detail=f"{failed.detail}exited with {error.done.rc}{output}")
     except CommandError as error:
-        return failed.replace(reason=f"{label}: {error}")
+        return failed.replace(detail=str(error))
     return Finding()
 
 
 def _excuse_if_short(agent: VirtualDomain, failed: Finding) -> Finding:
     """Return the finding for a check without an answer: only degraded if the host itself is slow."""
     shortage = pressure.host_pressure(agent.host)
-    return failed if shortage is None else Finding(code=codes.DEGRADED, reason=f"{failed.reason}, but {shortage}")
+    return failed if shortage is None else Finding(code=codes.DEGRADED, detail=f"{failed.detail}, but {shortage}")
 
 
 def _script_environment(agent: VirtualDomain) -> dict[str, str]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from kvmha.remedy import about
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.disk_elements import NATIVE, THREADS
 from kvmha.tools.domain.disks import read_disk
@@ -67,14 +68,14 @@ def describe_differences(old: str, new: str, *, hides_texts: bool = False) -> li
         if changes and (name not in before or name not in after):
             values = after.get(name) or before[name]
             source = next((f" ({value})" for place, value in values.items() if place.startswith("source ")), "")
-            lines.append(f"{name}: {'added' if name in after else 'removed'}{source}")
+            lines.append(about(name, f"{'added' if name in after else 'removed'}{source}"))
         elif changes:
             hidden = [place for place in changes if hides_texts and FREE_TEXTS.match(f"{name} {place}")]
             texts = (
                 f"{place} changed".lstrip() if place in hidden else _format_change(place, *values)
                 for place, values in changes.items()
             )
-            lines.append(f"{name}: {', '.join(texts)}")
+            lines.append(about(name, ", ".join(texts)))
     return lines
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
+from kvmha.remedy import subject_of
 from kvmha.tools.domain import boot_order, differences, drives, find_attribute, interfaces, parse_tree
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
@@ -72,7 +73,7 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
     texts = (ElementTree.tostring(_without_running_state(tree), encoding="unicode") for tree in trees)
     # Those who may only watch read these lines too.
     others = differences.describe_differences(*texts, hides_texts=True)
-    return lines + [f"{line}, {LATER}" for line in others if line.partition(": ")[0] not in named]
+    return lines + [f"{line}, {LATER}" for line in others if subject_of(line) not in named]
 
 
 def _read_main_parts(xml: str) -> dict[str, str]:

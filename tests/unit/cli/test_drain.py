@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha import decision_journal
-from kvmha.actions.command_frame.frame import UNCHANGED
 from kvmha.cli import drain as cli
 from kvmha.cli.main import main
+from kvmha.errors import UNCHANGED
 from kvmha.features.migration import disks, drain
 from kvmha.policy import drain_plan
 from kvmha.tools import drbd
