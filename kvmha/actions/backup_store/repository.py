@@ -104,7 +104,10 @@ def refuse_foreign(host: Host, known: ClusterBackups, guest: str, *, override: b
     """
     is_first = not known.backups.get(guest, BackupRecord()).at
     found = []
-    for is_offsite in (False, True) if is_first and known.settings.offsite else (False,):
+    kinds = [False]
+    if is_first and known.settings.offsite:
+        kinds.append(True)
+    for is_offsite in kinds:
         restic = open_repository(host, known.settings, is_offsite=is_offsite)
         try:
             foreign = find_foreign(host, Catalog(host, restic, guest), known, guest)

@@ -295,7 +295,8 @@ class _Run:
         progress = Progress(self._host, self._say, f"{backup.guest}: reading", total)
         stamps = {target: plan.stamps for target, plan in plans.items()}
         # The files beside the disks are always read.
-        now = max([int(backup.at), *(file.stamp // 10**9 + 1 for file in (base.files.values() if base else ()))])
+        base_files = base.files if base else {}
+        now = max([int(backup.at), *(file.stamp // 10**9 + 1 for file in base_files.values())])
         with mounted_pieces(self._host, self._view, stamps, now) as pieces:
 
             def check() -> None:

@@ -147,7 +147,8 @@ class PieceReader:
         if batch is None:
             others = [f"/{other}" for other in backup.disks if other != target]
             self._restic.restore(backup.id, str(folder), without=others, watch=drain)
-            self.files, paths = _read_small_files(folder), sorted(folder.glob(f"{target}/*/*"))
+            self.files = _read_small_files(folder)
+            paths = sorted(folder.glob(f"{target}/*/*"))
             if sum(path.stat().st_size for path in paths) != backup.data[target]:
                 raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE} (choose another one)"))
             return paths

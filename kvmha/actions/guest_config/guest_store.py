@@ -86,7 +86,8 @@ class GuestStore:
 
     def read(self, live: Document | None = None) -> tuple[str, ...]:
         """Ask the cluster again; return what of its description cannot be used."""
-        self.live, self.status = live or query_cluster(self.host), safety.query_status(self.host)
+        self.live = live or query_cluster(self.host)
+        self.status = safety.query_status(self.host)
         safety.refuse_without_majority(self.host, self.status)
         self.described, unread = read_description(self.host, self.live)
         return unread

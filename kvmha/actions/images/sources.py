@@ -68,7 +68,8 @@ def open_source(host: Host, source: str) -> Iterator[Source]:
         try:
             if host.kind(source) == "folder":
                 raise UserError(about(source, "is a folder (expected the file of an image)"))
-            size, fd = host.size(source), host.open_to_read(source)
+            size = host.size(source)
+            fd = host.open_to_read(source)
         except OSError as error:
             raise cannot_read(source, error) from None
         try:

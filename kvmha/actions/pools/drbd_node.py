@@ -89,7 +89,8 @@ class NodeSurvey(Record):
 
 def parse_survey(text: str) -> NodeSurvey:
     """Read what SURVEY prints."""
-    host_name, version, tools, *lines = (*text.splitlines(), "", "", "")
+    padded = (*text.splitlines(), "", "", "")
+    host_name, version, tools, *lines = padded
     conf = "\n".join(line.partition("#")[0] for line in lines)
     return NodeSurvey(
         host_name=host_name,

@@ -97,7 +97,8 @@ def start_on(
 
     cib.apply_edit(host, edit)
     if was_configured:
-        for resource in (drbd_clone_id(name),) if is_held else _resource_ids(name):
+        resources = (drbd_clone_id(name),) if is_held else _resource_ids(name)
+        for resource in resources:
             forget_failures(host, resource)
     _wait_until_usable(host, described, node, is_held=is_held)
 

@@ -299,7 +299,9 @@ class DrbdStorage(PoolStorage):
             node.make_volumes(disk, disk.size)
             node.create_metadata(disk)
             volume = node.volumes.get(data_volume(disk))
-            return frozenset(tag for tag in (volume.tags if volume else ()) if tag.startswith(CAPTURE_TAG))
+            if volume is None:
+                return frozenset()
+            return frozenset(tag for tag in volume.tags if tag.startswith(CAPTURE_TAG))
 
         if len(set(self.on_each(nodes, prepare)) - {None}) > 1:
             raise CommandError(
@@ -417,7 +419,8 @@ class DrbdStorage(PoolStorage):
 
     def grow(self, disk: PoolDisk, size: int, *, is_open: bool) -> None:
         """Extend the volumes and the device. What is new is zero on all nodes, so nothing is copied."""
-        size, replicas = self.round_size(size), self._require_in_step(disk)
+        size = self.round_size(size)
+        replicas = self._require_in_step(disk)
 
         def is_grown(replica: Replica) -> bool:
             return (replica.volumes[0].size_kib or 0) * 1024 >= size

@@ -226,7 +226,8 @@ def serve_lease(host: Host, resource: str, say: Callable[[str], None]) -> None:
         host.write(path, "")
         try:
             say(f"{GRANTED}{path}")
-            stamp, renewed_at = 0.0, host.now()
+            stamp = 0.0
+            renewed_at = host.now()
             with contextlib.suppress(FileNotFoundError):
                 while host.now() - renewed_at < LEASE_S:
                     if stamp != (stamp := host.changed_at(path)):

@@ -65,7 +65,8 @@ class Prune:
                 about(self._only.name, f"in use by {', '.join(users)}"),
                 advise("kvmha disk remove GUEST DISK", "removes it from a guest", blanks=["GUEST", "DISK"]),
             )
-        for disk in [self._only] if self._only else sorted(pools.disks.values(), key=lambda each: each.name):
+        judged = [self._only] if self._only else sorted(pools.disks.values(), key=lambda each: each.name)
+        for disk in judged:
             try:
                 if self._judge(disk, found) in (USED_AGAIN, UNUSED, DELETE):
                     with pools.hold(disk.guest):

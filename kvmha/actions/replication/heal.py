@@ -224,7 +224,8 @@ class Discard:
             self._disconnect_victim()
         if self.is_whole:
             self.host.run(*commands.invalidate_argv(self.resource), timeout=COMMAND_TIMEOUT_S)
-        for name in [f"{self.resource}:{peer}" for peer in holders] if local.clients else [self.resource]:
+        connections = [f"{self.resource}:{peer}" for peer in holders] if local.clients else [self.resource]
+        for name in connections:
             self.host.run(*commands.connect_argv(name, discard=True), timeout=COMMAND_TIMEOUT_S)
         self._report_part(local.node)
         if local.clients:
@@ -235,7 +236,8 @@ class Discard:
         # This node has to know the decision, too, when DRBD asks whether it may copy.
         peer_data_store.set_behind_fenced(self.host, self.resource, (self.victim,), self.host.wall_clock())
         dropped = [f"{self.resource}:{peer.name}" for peer in peers if peer.connection == STANDALONE]
-        for name in [self.resource] if len(dropped) == len(peers) else dropped:
+        connections = [self.resource] if len(dropped) == len(peers) else dropped
+        for name in connections:
             self.host.run(*commands.connect_argv(name), timeout=COMMAND_TIMEOUT_S)
         if dropped:
             self._report_part(self._local.node)

@@ -123,7 +123,8 @@ def _wait_for_result(host: Host, comparison: Comparison, on_progress: OnProgress
 def _start_verify(host: Host, replica: Replica) -> str:
     holders = [f"{replica.resource}:{peer.name}" for peer in replica.peers if not peer.is_client]
     try:
-        for name in holders if 0 < len(holders) < len(replica.peers) else [replica.resource]:
+        connections = holders if 0 < len(holders) < len(replica.peers) else [replica.resource]
+        for name in connections:
             host.run(*commands.verify_argv(name), timeout=START_TIMEOUT_S)
     except CommandError as error:
         return str(error)

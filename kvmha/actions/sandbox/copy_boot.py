@@ -131,7 +131,8 @@ class BootWatch:
             if self._restarts == RESTARTS:
                 return _failure(host, f"it restarted or ended {RESTARTS + 1} times within {took_s:.0f} s")
             # What it has written is still there.
-            self._restarts, self._activity = self._restarts + 1, Activity()
+            self._restarts += 1
+            self._activity = Activity()
             return self.start()
         if statistics.state in STILL:
             return _failure(host, f"it stopped running after {took_s:.0f} s")

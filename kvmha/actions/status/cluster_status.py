@@ -255,7 +255,8 @@ def _query_libvirt(host: Host, source: Source, domains: NodeDomains) -> LibvirtA
 
 def _without_changed(answers: LibvirtAnswers, snapshot: ClusterSnapshot, seen: ClusterStatus | None) -> LibvirtAnswers:
     """Return the answers without the guests that moved between the queries of the CIB and of crm_mon."""
-    nodes = {resource.name: set(resource.nodes) for resource in (seen.resources if seen is not None else ())}
+    resources = seen.resources if seen is not None else ()
+    nodes = {resource.name: set(resource.nodes) for resource in resources}
     same = {guest.name for guest in snapshot.guests if set(guest.nodes) == nodes.get(guest.name)}
     return answers.replace(copies={name: copies for name, copies in answers.copies.items() if name in same})
 

@@ -39,7 +39,8 @@ def gather_site(host: Host) -> SiteStatus:
         seen = crm_mon.query(host, timeout=cluster_source.QUERY_TIMEOUT_S) if described.site.standby else None
     except CommandError as error:
         raise no_answer_error(error, f"run it on a node; a single machine needs {site_yaml.PATH}") from None
-    running = (resource.name for resource in (seen.resources if seen else ()) if resource.nodes)
+    resources = seen.resources if seen else ()
+    running = (resource.name for resource in resources if resource.nodes)
     return _judge_cluster(described.site, document.records, running, host.wall_clock(), site_state.read_watch(host))
 
 

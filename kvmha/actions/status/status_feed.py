@@ -89,7 +89,8 @@ class StatusFeed:
                     self._version = version
             except (CommandError, UserError) as error:
                 # A thread that was given up may still use the old answers.
-                self._version, self._answers = "", SchedulerAnswers()
+                self._version = ""
+                self._answers = SchedulerAnswers()
                 self._report(error=str(error))
 
     def _check(self) -> str:

@@ -165,9 +165,10 @@ def _check_fencing_self(facts: Facts) -> Iterator[RuleResult]:
         for target in device.targets or ():
             others = [name for name in names if name != target]
             if others and all(name in device.banned for name in others):
+                locations = facts.cib.locations if facts.cib is not None else ()
                 bans = [
                     location.id
-                    for location in (facts.cib.locations if facts.cib is not None else ())
+                    for location in locations
                     if location.resource == device.id
                     and location.node in others
                     and (parse_score(location.score) or 0) < 0

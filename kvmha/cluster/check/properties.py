@@ -140,11 +140,12 @@ def _check_failure_timeout(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_stickiness(facts: Facts) -> Iterator[RuleResult]:
+    locations = facts.cib.locations if facts.cib is not None else ()
     for guest in facts.guests:
         own = parse_score(guest.resource.meta.get("resource-stickiness", "0")) or 0
         preferences = [
             (parse_score(location.score) or 0, location.node)
-            for location in (facts.cib.locations if facts.cib is not None else ())
+            for location in locations
             if location.resource == guest.id and location.node
         ]
         best, node = max(preferences, default=(0, ""))

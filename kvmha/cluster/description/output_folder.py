@@ -55,7 +55,8 @@ def write(
     except OSError as error:
         for name in _files_below(host, draft):
             host.remove(f"{draft}/{name}")
-        for path in (draft, folder) if is_new else (draft,):
+        made = (draft, folder) if is_new else (draft,)
+        for path in made:
             if host.exists(path):
                 _remove_empty_tree(path)
         raise _write_error(folder, option, str(error.strerror)) from error

@@ -145,7 +145,8 @@ def _walk(root: yaml.Node, place: Place) -> list[yaml.Node]:
 def _descendants(node: yaml.Node) -> Iterator[yaml.Node]:
     if isinstance(node, yaml.CollectionNode):
         for child in node.value:
-            for inner in child if isinstance(child, tuple) else (child,):
+            nodes = child if isinstance(child, tuple) else (child,)
+            for inner in nodes:
                 yield inner
                 yield from _descendants(inner)
 

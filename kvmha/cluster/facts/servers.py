@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 def list_configured_servers(facts: Facts) -> tuple[Server, ...]:
     """Return the hosts that corosync.conf, the fence devices and the description name."""
     ring = facts.ring
-    hosts = [(COROSYNC, address) for node in (ring.nodes if ring else ()) for _, address in node.addresses]
+    ring_nodes = ring.nodes if ring else ()
+    hosts = [(COROSYNC, address) for node in ring_nodes for _, address in node.addresses]
     hosts += [(QUORUM_DEVICE, ring.quorum.device.host)] if ring and ring.quorum.device else []
     hosts += [
         (FENCE_DEVICE, device.params.get(option, ""))

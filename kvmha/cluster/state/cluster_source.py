@@ -102,7 +102,8 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
     if not files.description:
         wanted, unread = (None, ()) if files.cib else read_node_description(host, document.root)
         applied, problems = read_applied_description(document.records)
-        wanted, unread = wanted or applied, (*unread, *(_report_difference(wanted, applied) or problems))
+        unread += tuple(_report_difference(wanted, applied) or problems)
+        wanted = wanted or applied
     has_definitions = files.definitions or not files.cib
     nodes = gather_definitions(host, text, source, _definitions_folder(files, host)) if has_definitions else ()
     backups = read_backups(document.records, applied or wanted)

@@ -205,9 +205,11 @@ def _drbd_disks(facts: Facts, cib: Cib) -> dict[str, tuple[str, ...]]:
         full = cib.effective(resource)
         if full.agent in (*DRBD_AGENTS, PRIMARY_AGENT) and full.params.get("drbd_resource"):
             drbd_names[resource.id] = full.params["drbd_resource"]
+    if not drbd_names:
+        return {}
     return {
         each.id: tuple(sorted({drbd_names[name] for name in facts.ties.list_beside(each.id) if name in drbd_names}))
-        for each in (cib.primitives() if drbd_names else ())
+        for each in cib.primitives()
     }
 
 

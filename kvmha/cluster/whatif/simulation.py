@@ -147,7 +147,9 @@ class Simulation:
         self.text = text
         while len(transitions) < ROUNDS:
             transition = self._run_scheduler(self.text, inject)
-            self.text, inject, self.status = self._read_result(), (), transition.status("revised_cluster_status")
+            self.text = self._read_result()
+            inject = ()
+            self.status = transition.status("revised_cluster_status")
             if transitions and not any(change.action not in UNDISTURBING for change in transition.changes):
                 break
             transitions.append(PlannedTransition(changes=transition.changes, actions=transition.graph))
@@ -216,11 +218,8 @@ def _write_event(root: Element, event: Event, snapshot: ClusterSnapshot) -> list
         _write_new_guest(root, event, snapshot)
     elif event.word == event_table.FAIL:
         resource = snapshot.resource(event.values[0])
-        return [
-            argument
-            for node in (resource.nodes if resource else ())
-            for argument in _inject_failure(event.values[0], node)
-        ]
+        if resource is not None:
+            return [argument for node in resource.nodes for argument in _inject_failure(event.values[0], node)]
     elif event.word == event_table.LOSE_STORAGE:
         return _lose_storage(root, event.values[0], snapshot)
     return []
@@ -288,9 +287,10 @@ def guests_left_down(new: Callable[[str], Simulation], snapshot: ClusterSnapshot
     Empty for a cluster of more than MAX_NODES nodes. Raises UserError, CommandError.
     """
     online = [node.name for node in snapshot.members if node.is_online]
+    asked = online if 1 < len(online) <= MAX_NODES else []
     nodes = [
         node
-        for node in (online if 1 < len(online) <= MAX_NODES else ())
+        for node in asked
         if any(resource.kind == GUEST and node in resource.nodes for resource in snapshot.resources)
     ]
 
