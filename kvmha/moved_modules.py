@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 MOVED = {
     "admission.": "actions.admission.",
+    "admission.host_devices": "actions.admission.other_nodes",
     "adopt.": "features.adopt.",
     "apply.": "features.apply.",
     "apply.described": "features.apply.described_definitions",

@@ -8,11 +8,12 @@ import shlex
 from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition as definitions
-from kvmha.actions.admission import host_devices, libvirt_access, other_nodes
+from kvmha.actions.admission import libvirt_access, other_nodes
 from kvmha.actions.admission.other_nodes import OtherNode
 from kvmha.cluster.state.missing_files import STORAGE_LIMIT, find_missing_files, find_missing_objects
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandTimeout
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.memory import parse_memory
@@ -118,7 +119,7 @@ def _query_here(host: Host, new: Definition, params: Mapping[str, str], here: st
 def _add_devices(host: Host, here: str, node: OtherNode, new: Definition, warn: Callable[[str], object]) -> OtherNode:
     """Return another node's answer with the devices that it lacks."""
     try:
-        missing = () if node.silence else host_devices.find_missing(host, here, node.node, new.xml)
+        missing = () if node.silence else other_nodes.find_missing_devices(NodeAccess(host, here), node.node, new.xml)
     except CommandError as error:
         warn(
             with_remedy(

@@ -1,4 +1,4 @@
-"""What the other nodes lack for a guest, as far as their libvirt tells, and whether their kvmha is new enough."""
+"""What the other nodes lack for a guest, and whether their kvmha is new enough."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.guest_processes import libvirt_uri
+from kvmha.cluster.state.missing_needs import LibvirtView, SshView, find_missing, list_needs
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.vlan_bridges import find_needed
 from kvmha.record import Record
 from kvmha.remedy import about
-from kvmha.storage.image_files import read_named_files
 from kvmha.tools import guest_definitions, libvirt
-from kvmha.tools.domain.disks import parse_disks
-from kvmha.tools.domain.start_needs import parse_start_needs
+from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.host_devices import list_device_paths, list_usb_devices
+from kvmha.tools.domain.start_needs import StartNeeds
 from kvmha.tools.libvirt.start_objects import Verdict
 from kvmha.tools.pacemaker.cib import is_true
 
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from kvmha.host import Host
+    from kvmha.nodes.access import NodeAccess
 
 TIMEOUT_S = 30.0
 
-NOT_LISTED = ("/dev/", "/sys/", "/run/", "/var/run/", "/usr/bin/", "/usr/libexec/")
-"""libvirt lists no devices and no sockets, and looks for its emulator itself. Each node's own report has these."""
+SSH_TIMEOUT_S = 20.0
 
 DEFINITIONS_MODULE = os.path.split(guest_definitions.__file__)
 """Folder and name of the file that marks a kvmha whose agents read the cluster's definitions."""
@@ -61,6 +61,16 @@ def query(host: Host, nodes: Iterable[str], params: Mapping[str, str], xml: str)
         answer if isinstance(answer, OtherNode) else OtherNode(node=node, silence=str(answer))
         for node, answer in zip(names, answers)
     )
+
+
+def find_missing_devices(access: NodeAccess, node: str, xml: str) -> tuple[str, ...]:
+    """Return the devices of the host that a node lacks, by ssh: libvirt does not look for them before a start.
+
+    Raises CommandError, only for a guest that needs any.
+    """
+    domain = parse_tree(xml)
+    needs = StartNeeds(files=tuple(list_device_paths(domain)), usb_devices=tuple(list_usb_devices(domain)))
+    return find_missing(needs, SshView(access, node, SSH_TIMEOUT_S))
 
 
 def refuse_outdated(nodes: Iterable[OtherNode]) -> None:
@@ -105,23 +115,7 @@ def _is_outdated(there: libvirt.Libvirt) -> bool:
 
 
 def _find_missing(host: Host, there: libvirt.Libvirt, params: Mapping[str, str], xml: str) -> Iterator[str]:
-    """Yield what a node lacks. The images below a disk are those that this node finds there."""
-    needs = parse_start_needs(xml)
-    below = [path for disk in parse_disks(xml) if not disk.is_optional for path in read_named_files(host, disk).paths]
-    files = [os.path.normpath(file) for file in (*needs.files, *below) if not file.startswith(NOT_LISTED)]
-    folders = {path: there.read_folder(path) for path in sorted({os.path.dirname(file) for file in files})}
-    for file in dict.fromkeys(files):
-        folder = folders[os.path.dirname(file)]
-        if (folder is None or os.path.basename(file) not in folder.names) and not _is_special(host, file):
-            yield file
-    links = there.links() if needs.links else None
-    yield from (f"bridge {name}" for name in needs.links if links is not None and find_needed(name, links) not in links)
-    if needs.needs_libvirt:
-        yield from there.find_missing(needs, starts_resources=is_true(params.get("start_resources", "false")))
+    view = LibvirtView(host, there, starts_resources=is_true(params.get("start_resources", "false")))
+    yield from find_missing(list_needs(host, xml), view)
     if machine := there.missing_machine_type(xml):
         yield f"machine type {machine}"
-
-
-def _is_special(host: Host, path: str) -> bool:
-    """Tell whether this node has something at a path that libvirt would not list, such as a socket."""
-    return host.exists(path) and host.kind(path) not in ("file", "folder")

@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config.guest_fields import FIXED, FROM_DEFINITION
 from kvmha.cluster.description import primary_role
-from kvmha.cluster.description.configuration.settings import APART, PRIORITY
+from kvmha.cluster.description.configuration.settings import PRIORITY
 from kvmha.cluster.description.fields.resources import GUEST
+from kvmha.cluster.description.live_fields import read_fields
 from kvmha.errors import UserError
 from kvmha.policy.timing.operations import STOP_FLOOR, STOP_RESERVE_S, STOP_SLACK_S
 from kvmha.record import Record
 from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import guest_order, target_role
+from kvmha.tools.pacemaker.cib import target_role
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -46,26 +47,26 @@ def parse_resource(content: bytes, name: str) -> StoredResource:
     resource = live.resource(name)
     if resource is None:
         return StoredResource()
+    found = read_fields(live, resource)
     resource = live.effective(resource)
-    scores = {each.with_resource: each.score for each in live.colocations if each.resource == name}
-    by_id = {each.id: each.node for each in live.locations if each.resource == name and each.node}
     options = {key: value for key, value in resource.params.items() if key not in OF_THE_CLUSTER}
     stop = live.operation(resource, "stop")
     stop_s = (cib.parse_timeout_ms(stop.timeout) or 0) // 1000 if stop is not None else 0
     fields = {
-        "priority": None if resource.meta.get("priority") == str(PRIORITY) else resource.meta.get("priority"),
-        "prefers": next((node for key, node in by_id.items() if key == f"{name}-prefers-{node}"), None),
-        "apart_from": [other for other, score in scores.items() if score == f"-{APART}"],
-        "never_with": [other for other, score in scores.items() if score == "-INFINITY"],
-        "after": list(guest_order.list_named(live, name)),
-        "migrate": cib.is_true(resource.meta.get("allow-migrate", "false")),
+        # One that is no plain number is kept, so that the restore names it.
+        "priority": None if found.priority == PRIORITY else resource.meta.get("priority"),
+        "prefers": found.prefers,
+        "apart_from": list(found.apart_from),
+        "never_with": list(found.never_with),
+        "after": list(found.after),
+        "migrate": found.migrate,
         "shutdown_time": stop_s - int(STOP_RESERVE_S + STOP_SLACK_S) if stop_s > STOP_FLOOR else None,
         "options": options,
     }
     return StoredResource(
         fields=fields,
         is_stopped=target_role.is_stopped(live, resource),
-        banned=tuple(node for key, node in by_id.items() if key == f"{name}-not-on-{node}"),
+        banned=found.left_out,
     )
 
 

@@ -10,12 +10,12 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import pool_resources, primary_role
-from kvmha.cluster.description.configuration.settings import APART
 from kvmha.cluster.description.fields import CLUSTER, ClusterDescription, DrbdResource, Guest, Node
 from kvmha.cluster.description.fields.resources import GUEST
+from kvmha.cluster.description.live_fields import read_fields
 from kvmha.cluster.description.yaml_reader import build_record, defaults
 from kvmha.cluster.facts.records import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import guest_order, is_true, pool_disks
+from kvmha.tools.pacemaker.cib import pool_disks
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -127,31 +127,24 @@ def list_guests(live: Cib) -> Iterator[Guest]:
 def _guest(live: Cib, resource: Resource, disks: tuple[str, ...]) -> Guest:
     """Return what the configuration says of a guest, where cluster.yaml would say the same."""
     name = resource.id
-    scores = {location.node: location for location in live.locations if location.resource == name and location.node}
-    banned = {node for node, location in scores.items() if location.score == "-INFINITY"}
-    apart = {
-        colocation.with_resource: colocation.score for colocation in live.colocations if colocation.resource == name
-    }
+    fields = read_fields(live, resource)
+    allowed = tuple(node.name for node in live.nodes if node.name not in fields.banned)
     options = {"domain": resource.params["domain"]} if resource.params.get("domain", name) != name else {}
     return Guest(
         **{
             **defaults(GUEST),
             "name": name,
             "config": resource.params.get("config"),
-            "memory": _number(resource.utilization.get("hv_memory")),
-            "vcpu": _number(resource.utilization.get("cpu")),
-            "priority": _number(resource.meta.get("priority")),
-            "prefers": next((node for node, each in scores.items() if each.id == f"{name}-prefers-{node}"), None),
-            "nodes": tuple(node.name for node in live.nodes if node.name not in banned) if banned else (),
-            "apart_from": tuple(other for other, score in apart.items() if score == f"-{APART}"),
-            "never_with": tuple(other for other, score in apart.items() if score == "-INFINITY"),
-            "after": guest_order.list_named(live, name),
+            "memory": fields.memory,
+            "vcpu": fields.vcpu,
+            "priority": fields.priority,
+            "prefers": None if fields.prefers in fields.banned else fields.prefers,
+            "nodes": allowed if fields.banned else (),
+            "apart_from": fields.apart_from,
+            "never_with": fields.never_with,
+            "after": fields.after,
             "disks": disks,
-            "migrate": is_true(resource.meta.get("allow-migrate", "false")),
+            "migrate": fields.migrate,
             "options": options,
         }
     )
-
-
-def _number(text: str | None) -> int | None:
-    return int(text) if text is not None and text.isdecimal() else None

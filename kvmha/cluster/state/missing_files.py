@@ -6,23 +6,19 @@ import functools
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import definition_path
+from kvmha.cluster.state.missing_needs import ObjectsView, OwnView, find_missing, list_own_needs
 from kvmha.cluster.state.secret_files import read_guest_secrets
 from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandTimeout
 from kvmha.policy import firmware_copies, start_files
-from kvmha.policy.vlan_bridges import find_needed
-from kvmha.storage.disks import POOL_FOLDERS, find_disks
+from kvmha.storage.disks import find_disks
 from kvmha.storage.exclusive_use import read_claims
-from kvmha.storage.image_files import read_named_files
 from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks
 from kvmha.storage.places import read_places
-from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
-from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.domain.drives import list_drives
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.start_objects import StartObjects
-from kvmha.tools.linux import usb_devices
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import is_true, node_status
@@ -30,7 +26,7 @@ from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.qemu import qemu_img
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Mapping
 
     from kvmha.cluster.facts import Facts
     from kvmha.host import Host
@@ -134,44 +130,12 @@ def find_missing_objects(host: Host, libvirt: StartObjects, xml: str, params: Ma
     # Those with a path are looked for as files.
     volumes = [image for disk in find_disks(host, xml) for image in disk.images if not image.path]
     needs = needs.replace(volumes=tuple(image for image in needs.volumes if image in volumes))
-    return libvirt.find_missing(needs, starts_resources=is_true(params.get("start_resources", "false")))
+    return find_missing(needs, ObjectsView(libvirt, starts_resources=is_true(params.get("start_resources", "false"))))
 
 
 def find_missing_files(host: Host, xml: str, base: str = "", *others: str, made: str = "") -> tuple[str, ...]:
-    """Return the files, devices and links that a start from this definition needs and this node lacks.
-
-    ``base`` is the image on top of which the start makes the image ``made``; ``others`` are needed as well.
-    """
-    needs = parse_start_needs(xml)
-    disks = [disk for disk in find_disks(host, xml) if not disk.is_optional and not (made and disk.path == made)]
-    disks += [Disk(image=Image(path=base, image_format="qcow2"))] if base else []
-    files = [*needs.files, *others, *_volume_paths(host, disks)]
-    template = find_attribute(parse_tree(xml), "os/nvram", "template")
-    files += [template] if template and _is_missing(host, parse_nvram(xml)) else []
-    files += [base, *(path for disk in disks for path in read_named_files(host, disk).paths)]
-    missing = [file for file in files if file not in ("", made) and _is_missing(host, file)]
-    links = host.list_names("/sys/class/net") if needs.links else ()
-    missing += [f"bridge {name}" for name in needs.links if links and find_needed(name, links) not in links]
-    missing += usb_devices.find_missing(needs.usb_devices, usb_devices.read(host) if needs.usb_devices else ())
-    return tuple(dict.fromkeys(name.encode(errors="surrogateescape").decode(errors="replace") for name in missing))
-
-
-def _volume_paths(host: Host, disks: Iterable[Disk]) -> Iterator[str]:
-    """Yield the paths of volumes whose pools are active; others may appear once a pool is started."""
-    for image in (image for disk in disks for image in disk.images if image.volume):
-        if host.exists(f"{POOL_FOLDERS[0]}/{image.pool}.xml"):
-            yield image.path
-
-
-def _is_missing(host: Host, path: str) -> bool:
-    """Tell whether there is nothing at a path, as far as this user can see."""
-    try:
-        host.kind(path)
-    except PermissionError:
-        return False
-    except (OSError, ValueError):
-        return True
-    return False
+    """Return the files, devices and links that a start from this definition needs and this node lacks."""
+    return find_missing(list_own_needs(host, xml, base, *others, made=made), OwnView(host))
 
 
 def publish_missing_files(host: Host, node: str, cib: str, facts: Facts) -> None:

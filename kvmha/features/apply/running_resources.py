@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.configuration.settings import APART, PREFERENCE, PREFERENCE_OF_AVOIDED, PRIORITY
 from kvmha.cluster.description.fields.resources import ALERT, DRBD, FLOATING_IP, GUEST, MIGRATION, REPLICATION
+from kvmha.cluster.description.live_fields import list_colocated, list_scored_nodes, read_fields
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id, drbd_primary_id
 from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.features.apply.running_nodes import as_number, as_options, without_defaults
@@ -20,8 +21,7 @@ from kvmha.policy.network_links import normalize_address
 from kvmha.policy.power_agents import POWER_ON_ALERT
 from kvmha.tools import drbd
 from kvmha.tools.drbd import drbd_conf
-from kvmha.tools.pacemaker.cib import guest_order, is_true, parse_timeout_ms
-from kvmha.tools.pacemaker.cib.configuration_items import is_same_value
+from kvmha.tools.pacemaker.cib import is_true, parse_timeout_ms
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
@@ -97,22 +97,14 @@ class _Places:
         self.nodes = nodes
         self.guests = guests
 
-    def list_scored_nodes(self, resource: str, score: object) -> list[str]:
-        return [
-            each.node
-            for each in self.live.locations
-            if each.resource == resource and each.node in self.nodes and is_same_value("score", each.score, str(score))
-        ]
+    def list_scored_nodes(self, resource: str, score: int | str) -> list[str]:
+        return [node for node in list_scored_nodes(self.live, resource, score) if node in self.nodes]
 
-    def list_colocated(self, resource: str, score: object) -> list[str]:
-        return [
-            each.with_resource
-            for each in self.live.colocations
-            if each.resource == resource and is_same_value("score", each.score or "0", str(score))
-        ]
+    def list_guests(self, resource: str, score: int | str) -> list[str]:
+        return self.select_guests(list_colocated(self.live, resource, score))
 
-    def list_guests(self, resource: str, score: object) -> list[str]:
-        return [other for other in self.list_colocated(resource, score) if other in self.guests]
+    def select_guests(self, resources: Sequence[str]) -> list[str]:
+        return [name for name in resources if name in self.guests]
 
     def describe(self, resource: str) -> Values:
         banned = self.list_scored_nodes(resource, "-INFINITY")
@@ -139,23 +131,23 @@ def _describe_guest(guest: Resource, places: _Places, transport: str, disks: Seq
             del options["migration_tls"]
     if options["migration_transport"] == transport:
         del options["migration_transport"]
-    priority = guest.meta.get("priority", "")
+    fields = read_fields(places.live, guest)
     tied = [name for name in disks if name in primary_role.list_ties(places.live).get(guest.id, ())]
     if others := sorted(set(options.pop(primary_role.PARAMETER, "").split()).difference(tied)):
         options[primary_role.PARAMETER] = " ".join(others)
     # Of a definition that the cluster keeps, the sizes are read.
-    sizes = {"memory": "hv_memory", "vcpu": "cpu"} if config else {}
+    sizes = {"memory": fields.memory, "vcpu": fields.vcpu} if config else {}
     values = {
         "name": guest.id,
         "config": config,
-        **{field: as_number(guest.utilization.get(name)) for field, name in sizes.items()},
-        "priority": int(priority) if priority.isdecimal() and int(priority) != PRIORITY else None,
+        **sizes,
+        "priority": None if fields.priority == PRIORITY else fields.priority,
         **places.describe(guest.id),
-        "apart_from": places.list_guests(guest.id, -APART),
-        "never_with": places.list_guests(guest.id, "-INFINITY"),
-        "after": [other for other in guest_order.list_named(places.live, guest.id) if other in places.guests],
+        "apart_from": places.select_guests(fields.apart_from),
+        "never_with": places.select_guests(fields.never_with),
+        "after": places.select_guests(fields.after),
         "disks": tied,
-        "migrate": is_true(places.live.effective(guest).meta.get("allow-migrate", "false")),
+        "migrate": fields.migrate,
         "options": as_options(options),
     }
     return without_defaults(values, GUEST)

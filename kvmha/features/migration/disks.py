@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import os
 from typing import TYPE_CHECKING
 
 from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, decision_journal
 from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.cluster.state.missing_needs import SshView, find_missing, list_needs
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy import disk_copy_plan, disk_places
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
@@ -20,7 +22,7 @@ from kvmha.storage.places import read_places_within
 from kvmha.tools import drbd
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain.disks import parse_disks
-from kvmha.tools.domain.start_needs import parse_start_needs
+from kvmha.tools.domain.start_needs import StartNeeds, parse_start_needs
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.linux import stat
 from kvmha.tools.pacemaker.cib import disk_records
@@ -142,18 +144,21 @@ def missing_files(context: MigrationContext, xml: str, target: str, *, except_fo
     Another node is checked by ssh, if root can log in there. ``except_for`` need not exist.
     """
     try:
-        files = {*parse_start_needs(xml).files, *(disk.path for disk in parse_disks(xml) if not disk.is_optional)}
-    except DomainXmlError:
+        paths = _list_needed_files(context.host, xml, except_for)
+        return find_missing(StartNeeds(files=paths), SshView(context.access, target, MISSING_FILES_TIMEOUT_S))
+    except (DomainXmlError, CommandError):
         return ()
-    paths = sorted(files - {"", *except_for})
-    if not paths:
-        return ()
-    argv = stat.absent_argv(tuple(paths))
+
+
+def _list_needed_files(host: Host, xml: str, except_for: Collection[str]) -> tuple[str, ...]:
+    """Return those of a start, and the devices of DRBD: a migration brings no replica up."""
+    read = functools.partial(list_needs, host, xml, without=except_for)
     try:
-        completed = context.access.run(target, *argv, timeout=MISSING_FILES_TIMEOUT_S, ok=None)
-    except CommandError:
-        return ()
-    return tuple(path for path in paths if path in completed.out.splitlines()) if completed.rc == 0 else ()
+        needs = host.call_with_timeout(read, what="storage", timeout=MISSING_FILES_TIMEOUT_S)
+    except CommandTimeout:
+        needs = parse_start_needs(xml)
+    files = {*needs.files, *(disk.path for disk in parse_disks(xml) if not disk.is_optional)}
+    return tuple(sorted(files - {"", *except_for}))
 
 
 def find_own_disks(context: MigrationContext, guest: GuestResource, xml: str, target: str) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.cluster.state import node_bridges, node_report
+from kvmha.cluster.state.missing_needs import ObjectsView, find_missing
 from kvmha.errors import UserError
 from kvmha.features.migration import disks, path_check, placement_check
 from kvmha.host import CommandError
@@ -264,9 +265,7 @@ def _find_obstacles(guest: GuestResource, target: str, xml: str) -> tuple[str, .
     xml = xml or "<domain/>"
     # Networks have a reason of their own.
     needs = parse_start_needs(xml).replace(networks=())
-    missing = (
-        libvirt.find_missing(needs, starts_resources=guest.param("start_resources")) if needs.needs_libvirt else ()
-    )
+    missing = find_missing(needs, ObjectsView(libvirt, starts_resources=guest.param("start_resources")))
     wanted = [claim for claim in other_claims(xml) if claim.use == ON_NODE]
     running = libvirt.running_definitions() if wanted else {}
     taken = (

@@ -18,6 +18,7 @@ from kvmha.tools.linux import stat
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.qemu import qemu_img
+from tests.unit.cluster.state.test_node import qcow2
 from tests.unit.features.migration.observations import UUID, Answers
 
 PATH = "/disks/web1.img"
@@ -129,6 +130,14 @@ DISKS = XML.replace("<devices>", "<devices><disk device='cdrom'><source file='/s
 def test_what_the_target_does_not_have_is_seen_where_root_may_look(answers, answer, found):
     answers.host.commands[ssh.argv("n2", *stat.absent_argv(("/srv/x.iso",)))] = answer
     assert disks.missing_files(answers.context, DISKS, "n2", except_for={PATH: "xfs"}) == found
+
+
+@pytest.mark.parametrize(("except_for", "found"), [((), ("/disks/base.img",)), ((PATH,), ())])
+def test_the_image_below_a_disk_is_looked_for_unless_the_disk_moves_along(answers, except_for, found):
+    answers.host.files[PATH] = qcow2(b"base.img")
+    answers.host.commands[ssh.argv("n2", *stat.absent_argv(("/disks/base.img", PATH)))] = "/disks/base.img\n"
+    xml = XML.replace("<source", "<driver type='qcow2'/><source")
+    assert disks.missing_files(answers.context, xml, "n2", except_for=except_for) == found
 
 
 def test_a_guest_without_disks_has_nobody_look(answers):
