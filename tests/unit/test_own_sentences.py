@@ -31,7 +31,7 @@ NO_MESSAGES = {
 
 CUTS = {*SEARCHES, "split", "rsplit", "compile"}
 
-SUBJECT = re.compile(r"""^f?['"]((\{[^{}]*\}|[a-z]*): |\{[^{}]*\}:['"]$)""")
+SUBJECT = re.compile(r"""^f?['"]((\{[^{}]*\}|kvmha|restic|): |\{[^{}]*\}:['"]$)""")
 
 MESSAGE = re.compile(r"^str\((error|answer)\)$|(message|said|sentence|remark|reason|refusal|failure|problem)$")
 

@@ -164,7 +164,7 @@ class RollingUpdate:
         self.show_plans(plans)
         problems = [f"{plan.node}: {problem}" for plan in plans for problem in plan.problems]
         if problems:
-            raise UserError(f"{UNCHANGED}: {'; '.join(problems)}", says_unchanged=True)
+            raise UserError(UNCHANGED + ": " + "; ".join(problems), says_unchanged=True)
         return plans
 
     def _describe_idle_nodes(self, plans: Sequence[NodeUpdatePlan]) -> UpdateResult:
