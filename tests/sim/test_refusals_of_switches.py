@@ -91,7 +91,7 @@ def test_a_late_step_of_an_earlier_switch_does_not_change_what_the_home_has_reco
     earlier = taken.replace(turn=taken.turn - 1)
     assert_call_refused(
         world,
-        lambda host: home._update(open_home(host, print), earlier, at=1.0),
+        lambda host: home._update_absence(open_home(host, print), earlier, at=1.0),
         "a later switch has begun",
         error=home.TurnError,
     )
@@ -280,7 +280,7 @@ def test_the_data_that_were_to_be_kept_are_not_set_aside_if_the_home_has_just_ta
 
 def test_a_guest_is_not_stopped_for_data_that_a_home_of_an_earlier_release_has_lost():
     def record_lost_backup(process):
-        home._update(open_home(process.node.host, print), taken, is_kept=True, aside="0badf00d", own_at=0.0)
+        home._update_absence(open_home(process.node.host, print), taken, is_kept=True, aside="0badf00d", own_at=0.0)
 
     world = switched()
     qemu = find_qemu(world, "web1")
@@ -372,7 +372,7 @@ def test_a_guest_runs_on_at_home_if_the_capacity_is_gone_before_its_turn(is_set_
     qemu = find_qemu(world, "web1")
     backup, _records = sites.read_backups(world, STANDBY)[0]
     line = f"{SWITCH} --id {backup.id}" if is_set_back else SWITCH
-    with held_at_call(world, line, site_switch, "_fetch", node="b1") as command:
+    with held_at_call(world, line, site_switch, "_take_from_home", node="b1") as command:
         take_capacity(world)
     assert "web1: no node has capacity for it" in command.done.err
     assert invariants.find_qemus(world) == [qemu]

@@ -132,8 +132,7 @@ def _check_same_uuid(facts: Facts) -> Iterator[RuleResult]:
                     yield Problem(
                         subject=node.node if node else "",
                         message=f"{definition.path} has the same UUID as {paths[definition.uuid]}: only "
-                        "one of the guests "
-                        "can run on a node",
+                        "one of the guests can run on a node",
                         chain=f"uuid {definition.uuid}",
                         by_hand=(f"give {definition.path} a <uuid> of its own on every node: uuidgen",),
                     )
@@ -285,8 +284,7 @@ def _check_leftover_move(facts: Facts) -> Iterator[RuleResult]:
                 yield Problem(
                     subject=location.resource,
                     message="a manual move left a constraint behind, which pins the resource to a node, "
-                    "or bans it from "
-                    "one, for ever",
+                    "or bans it from one, for ever",
                     chain=f"{location.id}: score {location.score or '-'} on {location.node or 'a node'}",
                     commands=(command,) if stays else (),
                     by_hand=() if stays else (advise_step(command, "it may move at once"),),

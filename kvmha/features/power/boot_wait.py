@@ -41,7 +41,7 @@ def wait_at_boot(host: Host, report: Callable[[str], None]) -> None:
         return
     nodes = ClusterNodes(host)
     unseen = set(nodes.names) - {nodes.here}
-    for node in sorted(unseen - nodes.find_set_aside()):
+    for node in sorted(unseen - nodes.find_in_standby_or_maintenance()):
         # A device without power takes long to fail, and the wait must end as soon as its node is there.
         threading.Thread(target=_switch_on, args=(host, nodes, node, unseen, report), daemon=True).start()
     try:

@@ -103,11 +103,11 @@ class ColdStart:
 
     def start_all(self) -> StartResult:
         """Switch the missing nodes on, start their cluster services, and wait for the guests."""
-        with self._changing():
+        with self._report_as_unfinished():
             return self._start_all()
 
     @contextlib.contextmanager
-    def _changing(self) -> Iterator[None]:
+    def _report_as_unfinished(self) -> Iterator[None]:
         """Report an error of the block as a failure, and no refusal: nodes may have been switched or started."""
         try:
             yield
@@ -116,10 +116,10 @@ class ColdStart:
 
     def _start_all(self) -> StartResult:
         self._start_corosync()
-        self._end_hold()
-        coming = [node for node in self._list_missing() if node != self._nodes.here and self._wake(node)]
+        self._remove_hold()
+        coming = [node for node in self._list_missing() if node != self._nodes.here and self._bring_up(node)]
         if self._is_dry_run:
-            return self._describe().replace(missing=self._list_missing())
+            return self._predict_result().replace(missing=self._list_missing())
         for _ in self._host.poll(self._timeout, POLL_S):
             coming = [node for node in self._list_missing() if node in coming]
             if not coming:
@@ -138,7 +138,7 @@ class ColdStart:
 
     def start_without(
         self,
-        named: Sequence[str],
+        dead: Sequence[str],
         *,
         confirm: Callable[[str, str], None],
         accepts_loss: bool,
@@ -148,69 +148,69 @@ class ColdStart:
 
         A start that ``is_partial`` leaves the disks that may be old unpromoted.
         """
-        for node in named:
+        for node in dead:
             if node not in self._nodes.names:
                 raise no_such("node", node, self._nodes.names, option="--without")
-        if self._nodes.here in named:
+        if self._nodes.here in dead:
             raise UserError(f"--without: {self._nodes.here}: is this node (name only nodes that are dead)")
         if self._nodes.query_votes() is not None:
-            self._refuse_members(named)
-        for node in named:
+            self._refuse_members(dead)
+        for node in dead:
             self._refuse_running(node)
         # Before DRBD starts, which forgets it.
         equal = lone_replicas.find_left_equal(self._host) if boot_wait.follows_shutdown(self._host) else set()
-        losses = self._predict_losses(named)
+        losses = self._predict_losses(dead)
         left_equal = {disk for disk in equal if all(loss.code == "newer-data" for loss in losses.get(disk, ()))}
         is_refused = bool(losses) and not (accepts_loss or is_partial)
-        quoted = self._quote_losses(losses, left_equal, named) if is_refused or self._is_dry_run else ()
+        sentences = self._report_losses(losses, left_equal, dead) if is_refused or self._is_dry_run else ()
         if is_refused:
             problem = f"{'would not start' if self._is_dry_run else 'not started'}, and nothing was changed"
-            command = f"{cold_start.without_command(named)} --accept-loss"
-            remedy = advise(command, condition=f"bring {', '.join(named)} back, or run")
+            command = f"{cold_start.without_command(dead)} --accept-loss"
+            remedy = advise(command, condition=f"bring {', '.join(dead)} back, or run")
             self._report(with_remedy(problem, remedy, "with --partial instead, only the guests on other disks start"))
-            return StartResult(without=tuple(named), may_be_lost=quoted, refused=True)
+            return StartResult(without=tuple(dead), may_be_lost=sentences, refused=True)
         self._start_corosync()
-        self._refuse_members(named)
-        for node in named:
+        self._refuse_members(dead)
+        for node in dead:
             self._ensure_off(node, confirm)
-        with self._changing():
-            result = self._go_on_without(named, accepts_loss=accepts_loss)
-        return result.replace(may_be_lost=quoted + result.may_be_lost)
+        with self._report_as_unfinished():
+            result = self._start_cluster_without(dead, accepts_loss=accepts_loss)
+        return result.replace(may_be_lost=sentences + result.may_be_lost)
 
-    def _predict_losses(self, named: Sequence[str]) -> dict[str, tuple[DataLoss, ...]]:
+    def _predict_losses(self, dead: Sequence[str]) -> dict[str, tuple[DataLoss, ...]]:
         saved = self._nodes.facts.cib
-        return {} if saved is None else lone_replicas.predict_losses(self._host, saved, named)
+        return {} if saved is None else lone_replicas.predict_losses(self._host, saved, dead)
 
-    def _quote_losses(
-        self, losses: dict[str, tuple[DataLoss, ...]], left_equal: Collection[str], named: Sequence[str]
+    def _report_losses(
+        self, losses: dict[str, tuple[DataLoss, ...]], left_equal: Collection[str], dead: Sequence[str]
     ) -> tuple[str, ...]:
-        quoted = []
+        sentences = []
         for disk, of_disk in losses.items():
             for loss in of_disk:
-                quoted.append(f"{disk} on {self._nodes.here}: {loss.sentence}")
-                self._report(quoted[-1])
+                sentences.append(f"{disk} on {self._nodes.here}: {loss.sentence}")
+                self._report(sentences[-1])
             if disk in left_equal:
-                self._report(lone_replicas.describe_left_equal(disk, named))
+                self._report(lone_replicas.describe_left_equal(disk, dead))
         if losses.keys() - left_equal:
-            self._report(f"guests and disks that {', '.join(named)} made or changed in that time would be missing too")
-        return tuple(quoted)
+            self._report(f"guests and disks that {', '.join(dead)} made or changed in that time would be missing too")
+        return tuple(sentences)
 
-    def _go_on_without(self, named: Sequence[str], *, accepts_loss: bool) -> StartResult:
+    def _start_cluster_without(self, dead: Sequence[str], *, accepts_loss: bool) -> StartResult:
         if self._is_dry_run:
-            self._report(f"would tell the cluster to go on without {', '.join(named)}")
-            self._end_hold()
-            result = self._describe()
+            self._report(f"would tell the cluster to go on without {', '.join(dead)}")
+            self._remove_hold()
+            result = self._predict_result()
         else:
             self._start_pacemaker()
-            self._confirm_off(named)
-            self._force_quorum(named)
+            self._confirm_off(dead)
+            self._force_quorum(dead)
             self._wait_idle()
-            self._end_hold()
+            self._remove_hold()
             result = StartResult()
         losses = (
             lone_replicas.promote_all(
                 self._access,
-                named,
+                dead,
                 accepts_loss=accepts_loss,
                 is_dry_run=self._is_dry_run,
                 report=self._report,
@@ -221,7 +221,7 @@ class ColdStart:
         stopped = result.stopped if self._is_dry_run else self._start_guests()
         if stopped:
             self._report_standby()
-        return result.replace(without=tuple(named), may_be_lost=losses, stopped=stopped)
+        return result.replace(without=tuple(dead), may_be_lost=losses, stopped=stopped)
 
     def _report_standby(self) -> None:
         status = self._query_status()
@@ -262,7 +262,7 @@ class ColdStart:
             return False
         return done.rc != ssh.UNREACHED or ssh.judge_unreached(done.err) == ssh.REFUSES
 
-    def _wake(self, node: str) -> bool:
+    def _bring_up(self, node: str) -> bool:
         """Switch a node on if it is off; tell whether it can be expected to join."""
         if self._is_answering(node):
             self._report(f"{node}: is up; {'would start' if self._is_dry_run else 'starting'} its cluster services")
@@ -276,14 +276,14 @@ class ColdStart:
         self._report(f"{node}: {switched if was_off else 'has power, and may be booting'}")
         return True
 
-    def _refuse_members(self, named: Sequence[str]) -> None:
+    def _refuse_members(self, dead: Sequence[str]) -> None:
         votes = self._nodes.query_votes()
         if votes is None and not self._is_dry_run:
             raise UserError(
                 "corosync: does not report which nodes are members", "see " + advise("systemctl status corosync")
             )
         members = (self._nodes.here, *self._nodes.find_members(votes))
-        if error := cold_start.without_error(named, self._nodes.names, members):
+        if error := cold_start.without_error(dead, self._nodes.names, members):
             raise UserError(error)
 
     def _refuse_running(self, node: str) -> None:
@@ -335,41 +335,41 @@ class ColdStart:
         if status is None:
             self._host.write(boot_wait.END_FILE, "")
 
-    def _confirm_off(self, named: Sequence[str]) -> None:
+    def _confirm_off(self, dead: Sequence[str]) -> None:
         """Tell the cluster that the nodes are off.
 
         Before the election too: with quorum the coordinator would fence them itself, which switches them on again.
         """
         status = self._wait_for("answer of Pacemaker", lambda _: True)
-        if joining := [node.name for node in status.nodes if node.is_pending and node.name in named]:
+        if joining := [node.name for node in status.nodes if node.is_pending and node.name in dead]:
             lost_election.end_wait(self._host, self._nodes, self._report, timeout=self._timeout)
             # A new controller has never seen them, and would leave them as joining.
-            self._send_confirmations(joining, named)
+            self._send_confirmations(joining, dead)
             status = self._wait_for("end of the fencing", lambda now: not any(n.is_pending for n in now.nodes))
         if not _has_coordinator(status):
             self._host.sleep(JOIN_S)
-            self._send_confirmations(named, named)
+            self._send_confirmations(dead, dead)
             status = self._wait_for("coordinator", _has_coordinator)
             with contextlib.suppress(CommandError):
                 crm_resource.wait_idle(self._host, timeout=POLL_S)
             status = self._query_status() or status
         # With fencing off Pacemaker calls no node unclean, but the guests' agents still wait for the confirmation.
         lost = [node.name for node in status.nodes if node.is_unclean or not status.is_fencing_on]
-        self._send_confirmations([name for name in lost if name in named], named)
-        self._wait_for("end of the fencing", lambda now: not any(n.is_unclean for n in now.nodes if n.name in named))
+        self._send_confirmations([name for name in lost if name in dead], dead)
+        self._wait_for("end of the fencing", lambda now: not any(n.is_unclean for n in now.nodes if n.name in dead))
 
-    def _send_confirmations(self, nodes: Sequence[str], named: Sequence[str]) -> None:
+    def _send_confirmations(self, nodes: Sequence[str], dead: Sequence[str]) -> None:
         for node in nodes:
             # It may have booted since its device was asked, or while the question was open.
             self._refuse_running(node)
-            self._refuse_members(named)
+            self._refuse_members(dead)
             self._host.run(*stonith_admin.confirm_argv(node), timeout=self._timeout)
 
-    def _force_quorum(self, named: Sequence[str]) -> None:
+    def _force_quorum(self, dead: Sequence[str]) -> None:
         votes = self._nodes.query_votes()
         if votes is None or votes.is_quorate:
             return
-        self._refuse_members(named)
+        self._refuse_members(dead)
         if "WaitForAll" in votes.flags:
             self._host.run(*corosync_cmapctl.CANCEL_WAIT_ARGV, timeout=QUERY_TIMEOUT_S)
             self._report("corosync no longer waits for all nodes")
@@ -408,7 +408,7 @@ class ColdStart:
             if code == 0 or (status is not None and shutdown.is_under_way(self._host, status)):
                 raise UserError(about(node, "is shutting down with the cluster (wait until the nodes are off)"))
 
-    def _end_hold(self) -> None:
+    def _remove_hold(self) -> None:
         """Remove the hold of a shutdown; only with quorum, as this node's configuration may be an old one."""
         status = self._query_status()
         if status is None or not status.is_quorate:
@@ -429,7 +429,7 @@ class ColdStart:
     def _start_guests(self) -> tuple[str, ...]:
         """End what keeps guests stopped, and return what still does not run, with the reasons."""
         status = self._wait_for("quorum", lambda status: status.is_quorate)
-        self._end_hold()
+        self._remove_hold()
         live = cib.query_document(self._host)
         running = {resource.name for resource in status.resources if resource.nodes}
         idle = [name for name in guest_order.read_after(live.records) if name not in running]
@@ -449,7 +449,7 @@ class ColdStart:
     def _list_stopped(self) -> tuple[str, ...]:
         return tuple(map(str, stopped_resources.find_stopped(gather_live_snapshot(self._host))))
 
-    def _describe(self) -> StartResult:
+    def _predict_result(self) -> StartResult:
         """Return what does not run now, and how long a cold start takes; nothing while Pacemaker does not run."""
         facts = self._nodes.facts
         if self._query_status() is None or facts.cib is None:

@@ -70,7 +70,7 @@ def promote_all(
     Raises UserError, CommandError.
     """
     snapshot = gather_live_snapshot(access.host)
-    quoted = []
+    reported = []
     for disk in sorted({replica.disk for replica in snapshot.replicas}):
         holders = _list_holders(snapshot, disk)
         if not holders and is_dry_run and not access.host.exists(peer_data_store.path(disk)):
@@ -84,8 +84,8 @@ def promote_all(
                 continue
             sentences = [loss["sentence"] for loss in losses] or ["another node has continued without it"]
             for sentence in sentences:
-                quoted.append(f"{disk} on {node}: {sentence}")
-                report(quoted[-1])
+                reported.append(f"{disk} on {node}: {sentence}")
+                report(reported[-1])
             if len(holders) > 1:
                 report(
                     with_remedy(
@@ -100,7 +100,7 @@ def promote_all(
             else:
                 access.run(node, *words, "--accept-loss", "--confirm", disk, timeout=PROMOTION_TIMEOUT_S, ok=(0, 1))
                 report(f"{disk}: the data of {node} are used from now on")
-    return tuple(quoted)
+    return tuple(reported)
 
 
 def _list_holders(snapshot: ClusterSnapshot, disk: str) -> list[str]:

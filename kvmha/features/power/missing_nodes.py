@@ -63,7 +63,7 @@ class ClusterNodes:
         nodes = zip(self.names, self.facts.ring.nodes)
         return tuple(name for name, node in nodes if known & {name, str(node.nodeid)})
 
-    def find_set_aside(self) -> set[str]:
+    def find_in_standby_or_maintenance(self) -> set[str]:
         """Return the nodes in standby or maintenance: somebody may be working on the open machine."""
         nodes = self.facts.cib.nodes if self.facts.cib is not None else ()
         states = ("standby", "maintenance")

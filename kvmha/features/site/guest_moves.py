@@ -154,24 +154,28 @@ def _switch_lost(
 ) -> MoveResult:
     operator.check_confirmation(home)
     with plan.prepare() if operation.proceed(by_transaction=True) else contextlib.nullcontext():
-        quotes = plan.quote()
-        for quote in quotes:
-            loss = f"up to {format_loss(quote.loss_s)}" if quote.loss_s else "nothing"
+        estimates = plan.estimate_losses()
+        for estimate in estimates:
+            loss = f"up to {format_loss(estimate.loss_s)}" if estimate.loss_s else "nothing"
             operator.say(
-                f"{quote.guest} cannot be started: {quote.error}" if quote.error else f"{quote.guest} loses {loss}"
+                f"{estimate.guest} cannot be started: {estimate.error}"
+                if estimate.error
+                else f"{estimate.guest} loses {loss}"
             )
-        if quotes and all(quote.error for quote in quotes):
+        if estimates and all(estimate.error for estimate in estimates):
             raise UserError("no guest can be started")
-        arrivals = [Arrival(guest=quote.guest, error=quote.error) for quote in quotes]
-        if quotes and operation.proceed(by_transaction=True):
+        arrivals = [Arrival(guest=estimate.guest, error=estimate.error) for estimate in estimates]
+        if estimates and operation.proceed(by_transaction=True):
             question = f"If {home} is only cut off, these guests run at both sites until the link is back."
             if operator.confirm(home, question):
                 # The question may have stood there for an hour.
                 plan.refuse_alive()
-            arrivals = plan.start(quotes, wait_s=request.wait_s)
+            arrivals = plan.start(estimates, wait_s=request.wait_s)
             for arrival in arrivals:
                 operator.show_arrival(arrival, site)
-    return MoveResult(site=site, arrivals=tuple(arrivals), losses={quote.guest: quote.loss_s for quote in quotes})
+    return MoveResult(
+        site=site, arrivals=tuple(arrivals), losses={estimate.guest: estimate.loss_s for estimate in estimates}
+    )
 
 
 def _reclaim(host: Host, operation: Operation, request: MoveRequest, keep: str, operator: Operator) -> MoveResult:

@@ -36,7 +36,7 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
     """Return the guest that the standby means. Raises UserError."""
     guest = home.find(taken)
     if guest is None:
-        ways = (
+        remedy = (
             "to add it, run "
             + advise("kvmha site watch", place="there")
             + ", then "
@@ -44,7 +44,7 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
             + f", then repeat this command; if you prefer a full copy, make {home.name} the standby site of "
             f"{home.standby}, and switch to it"
         )
-        raise UserError(about(taken.guest, f"{home.name} has no guest with the UUID {taken.uuid}"), ways)
+        raise UserError(about(taken.guest, f"{home.name} has no guest with the UUID {taken.uuid}"), remedy)
     if guest.guest != taken.guest:
         rename = f"run kvmha guest rename {guest.guest} {taken.guest}"
         remedy = f"there, {rename if guest.is_held else f'stop it, {rename}, start it'}; then repeat this command"
@@ -53,7 +53,7 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
 
 
 @contextlib.contextmanager
-def _step(home: HomeCluster, verb: str, taken: Taken, kind: ClaimKind = CHANGE) -> Iterator[None]:
+def _hold_for_step(home: HomeCluster, verb: str, taken: Taken, kind: ClaimKind = CHANGE) -> Iterator[None]:
     with home.hold(verb, taken.guest, kind, wait_s=HOLD_WAIT_S):
         try:
             yield
@@ -61,7 +61,7 @@ def _step(home: HomeCluster, verb: str, taken: Taken, kind: ClaimKind = CHANGE) 
             raise UserError(about(taken.guest, f"refused by {home.name}: {error}")) from None
 
 
-def _update(home: HomeCluster, taken: Taken, **changes: FieldOf[Absence]) -> Absence:
+def _update_absence(home: HomeCluster, taken: Taken, **changes: FieldOf[Absence]) -> Absence:
     """Change a guest's record. Raises TurnError unless it is still away in that turn."""
 
     def change(absence: Absence, _is_held: bool) -> Absence:
@@ -76,12 +76,14 @@ def _back_up_last(home: HomeCluster, taken: Taken) -> Absence:
     """Record a guest's last backup; with the marks of its disks, unless an interrupted call has made that backup."""
     begun = home.host.wall_clock()
     at = home.back_up_last(taken.guest)
-    return _update(home, taken, at=at, marks=HomeDisks(home).read_marks(taken.guest) if at > begun - 1.0 else {})
+    return _update_absence(
+        home, taken, at=at, marks=HomeDisks(home).read_marks(taken.guest) if at > begun - 1.0 else {}
+    )
 
 
 def leave(home: HomeCluster, taken: Taken) -> float:
     """Give a guest up; return the time of its last backup."""
-    with _step(home, "site switch", taken):
+    with _hold_for_step(home, "site switch", taken):
         find_guest(home, taken)
         absence = home.change(taken, lambda old, is_held: site_switch.open_absence(old, taken.turn, is_held=is_held))
         return absence.at or _back_up_last(home, taken).at
@@ -107,7 +109,7 @@ def keep_aside(home: HomeCluster, taken: Taken) -> Absence:
     if not aside:
         raise UserError(about(taken.guest, f"the repository of {home.name} lacks the backup that was just made"))
     home.alert(taken.guest, format_aside(taken.guest, home.name, aside))
-    return _update(home, taken, is_kept=True, aside=aside, own_at=absence.at)
+    return _update_absence(home, taken, is_kept=True, aside=aside, own_at=absence.at)
 
 
 def format_aside(guest: str, home: str, backup: str) -> str:
@@ -137,7 +139,7 @@ def write(home: HomeCluster, taken: Taken, at: float, *, is_next: bool = False) 
 
     ``is_next``: the same command has just had them written.
     """
-    with _step(home, "site back", taken):
+    with _hold_for_step(home, "site back", taken):
         find_guest(home, taken)
         absence = keep_aside(home, taken)
         if is_over(absence, taken.turn):
@@ -168,14 +170,14 @@ def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *
         overwritten_disks.refuse_locked(home.host, plan.disks)
         if plan.foreign:
             home.say(f"{guest}: backing up what {', '.join(plan.foreign)} holds now, before that is overwritten")
-            home.go_on(guest)
+            home.continue_backups(guest)
             aside = disks.keep_foreign(guest, plan)
             changed = f"{guest}: its disks at {home.name} were changed while it was away"
             home.alert(guest, f"{changed}; {problem_of(format_aside(guest, home.name, aside))}")
             absence = absence.replace(aside=absence.aside or aside)
-        _update(home, taken, next_at=at, aside=absence.aside)
+        _update_absence(home, taken, next_at=at, aside=absence.aside)
         disks.write(guest, plan)
-    _update(home, taken, at=at, next_at=0.0, marks=disks.read_marks(guest))
+    _update_absence(home, taken, at=at, next_at=0.0, marks=disks.read_marks(guest))
 
 
 def _restore_changed(home: HomeCluster, taken: Taken) -> None:
@@ -193,7 +195,7 @@ def _restore_changed(home: HomeCluster, taken: Taken) -> None:
         return absence if HomeDisks(home).has_changed(guest.guest, absence) else None
 
     if find_changed() is not None:
-        with _step(home, "site back", taken):
+        with _hold_for_step(home, "site back", taken):
             if (absence := find_changed()) is not None:
                 _write_disks(home, taken, absence, absence.at)
 
@@ -205,7 +207,7 @@ def resume(home: HomeCluster, taken: Taken, at: float, wait_s: float) -> Arrival
     """
     if not at:
         _restore_changed(home, taken)
-    with _step(home, "site back", taken, CONTROL):
+    with _hold_for_step(home, "site back", taken, CONTROL):
         home.change(taken, lambda old, is_held: site_switch.end_absence(old, taken.turn, at, is_held=is_held))
         guest = find_guest(home, taken) if at else home.find(taken)
         if guest is None:
@@ -213,7 +215,7 @@ def resume(home: HomeCluster, taken: Taken, at: float, wait_s: float) -> Arrival
         home.give_back(guest.guest)
     arrival = home.start(guest.guest, wait_s) if at or guest.is_wanted else None
     try:
-        home.go_on(guest.guest)
+        home.continue_backups(guest.guest)
     except (UserError, CommandError) as error:
         home.say(
             with_remedy(f"{guest.guest}: its next backups may fail: {error}", "see " + advise("kvmha backup status"))

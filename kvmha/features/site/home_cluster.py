@@ -236,7 +236,7 @@ class HomeCluster:
         arrival.log(guest, f"{guest}: kept stopped for {self.standby}; its disks are those of backup {backup.id}")
         return backup.at
 
-    def go_on(self, guest: str) -> None:
+    def continue_backups(self, guest: str) -> None:
         """Have a guest's backups go on although the last one is a copy from the standby that its disks do not hold."""
         restic = open_repository(self.host, self.backup)
         if any(last.pulled_at for last in catalog.find_backups(restic, guest)[-1:]):

@@ -180,7 +180,7 @@ def measure_clock(standby: Standby, *, timeout: float = 20.0) -> float | None:
 
 
 def record_clock(standby: Standby) -> None:
-    """Keep that for the quotes, until a pull has replaced the latest replica. Silence is no failure."""
+    """Keep that for the estimates of loss, until a pull has replaced the latest replica. Silence is no failure."""
     ahead_s = measure_clock(standby)
     state = standby.read_state()
     if ahead_s is not None and ahead_s > state.pull.clock_ahead_s:

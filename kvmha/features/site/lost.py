@@ -37,7 +37,7 @@ LAST_PULLS_S = 180.0
 """For the last pulls of all guests, which are down meanwhile. A backup that has come by then is still written."""
 
 
-class Quote(Record):
+class LossEstimate(Record):
     """What a guest loses."""
 
     guest: str
@@ -87,71 +87,71 @@ class LostSwitch:
         """Hold the replicas, whatever works on them, and bring them as far as they can be."""
         standby = self._standby
         with busy_replicas.seize(standby, self._guests):
-            waiting = [guest for guest in self._guests if switch.is_at_home(standby, standby.find(guest))]
-            has_repository = bool(waiting) and not self._points.is_given and self._has_repository()
+            still_at_home = [guest for guest in self._guests if switch.is_at_home(standby, standby.find(guest))]
+            has_repository = bool(still_at_home) and not self._points.is_given and self._is_home_repository_up()
             deadline = standby.host.now() + LAST_PULLS_S
             if has_repository:
-                for guest in waiting:
+                for guest in still_at_home:
                     if standby.host.now() >= deadline:
                         standby.report(
-                            f"{guest}: no time is left for a last pull, so its site replica is used as it "
-                            "is (kvmha site "
-                            "pull has no time limit)"
+                            f"{guest}: no time is left for a last pull, so its site replica is used as it is "
+                            "(kvmha site pull has no time limit)"
                         )
                         continue
                     try:
                         standby.report(
                             f"{guest}: the repository of {self._link.other} still answers, so the newest "
-                            "backup is pulled "
-                            "first"
+                            "backup is pulled first"
                         )
                         pull.pull_guest(standby, guest, deadline=deadline)
                     except (UserError, CommandError, OSError) as error:
                         standby.report(f"{guest}: its last pull has failed: {error}")
-                        if standby.host.now() < deadline and not self._has_repository():
+                        if standby.host.now() < deadline and not self._is_home_repository_up():
                             break
             for guest in self._guests:
-                with self._noting_error(guest):
+                with self._collect_error(guest):
                     replica_checks.verify_after_loss(standby, pull.finish_update(standby, standby.find(guest)))
             yield
 
     @contextlib.contextmanager
-    def _noting_error(self, guest: str) -> Iterator[None]:
+    def _collect_error(self, guest: str) -> Iterator[None]:
         try:
             yield
         except (UserError, CommandError) as error:
             self._errors[guest] = str(error)
 
-    def _has_repository(self) -> bool:
+    def _is_home_repository_up(self) -> bool:
         try:
             pull.open_other(self._standby.host, self._standby.settings).snapshots(timeout=REPOSITORY_TIMEOUT_S)
         except (UserError, CommandError):
             return False
         return True
 
-    def quote(self) -> list[Quote]:
+    def estimate_losses(self) -> list[LossEstimate]:
         """Return what each guest loses, in the order of their start; change nothing."""
         standby = self._standby
         errors = self._errors
         if hook_error := arrival.find_hook_error(standby.host, standby.settings):
             standby.report(hook_error)
         for guest in [guest for guest in self._guests if guest not in errors]:
-            with self._noting_error(guest):
+            with self._collect_error(guest):
                 self._check(standby.find(guest))
         state = standby.read_state()
         now = standby.host.wall_clock()
-        quotes = []
+        estimates = []
         by_priority = sorted(self._stored.items(), key=lambda item: -read_priority(item[1]))
         for guest in sort_for_arrival(dict(by_priority)):
             replica = state.replicas[guest]
-            is_behind = self._is_new(replica) or (replica.is_after_loss and not replica.stage)
+            is_behind = self._may_have_run_at_home(replica) or (replica.is_after_loss and not replica.stage)
             if earlier := self._points.find(replica):
                 replica = replica.replace(at=earlier.at)
                 is_behind = True
-            quotes.append(Quote(guest=guest, loss_s=max(age_s(replica, state.pull, now), 1.0) if is_behind else 0.0))
-        return [*quotes, *(Quote(guest=guest, error=error) for guest, error in errors.items())]
+            estimates.append(
+                LossEstimate(guest=guest, loss_s=max(age_s(replica, state.pull, now), 1.0) if is_behind else 0.0)
+            )
+        return [*estimates, *(LossEstimate(guest=guest, error=error) for guest, error in errors.items())]
 
-    def _is_new(self, replica: Replica) -> bool:
+    def _may_have_run_at_home(self, replica: Replica) -> bool:
         """Tell whether the home may have run a guest since the backup that its replica has."""
         return replica.stage in GIVEN_UP or switch.is_at_home(self._standby, replica)
 
@@ -165,18 +165,18 @@ class LostSwitch:
             standby.report(with_subject(replica.guest, note))
         self._stored[replica.guest] = stored
 
-    def start(self, quotes: Sequence[Quote], *, wait_s: float) -> list[Arrival]:
+    def start(self, estimates: Sequence[LossEstimate], *, wait_s: float) -> list[Arrival]:
         """Start the guests in that order, none waiting for another, and return what came of each."""
         standby = self._standby
         started = []
         failed = []
-        for quote in quotes:
+        for estimate in estimates:
             try:
-                if quote.error:
-                    raise UserError(quote.error)
-                started.append(self._start_guest(standby.find(quote.guest)))
+                if estimate.error:
+                    raise UserError(estimate.error)
+                started.append(self._start_guest(standby.find(estimate.guest)))
             except (UserError, CommandError) as error:
-                failed.append(arrival.describe_failure(quote.guest, error))
+                failed.append(arrival.describe_failure(estimate.guest, error))
         results: list[Arrival] = parallel.run_parallel(
             *(
                 functools.partial(switch.wait_for_arrival, standby, each, self._stored[each.guest], wait_s)
@@ -191,7 +191,7 @@ class LostSwitch:
         standby = self._standby
         guest = replica.guest
         replica = self._points.record(replica)
-        if self._is_new(replica):
+        if self._may_have_run_at_home(replica):
             now = standby.host.wall_clock()
             is_released = replica.stage == RELEASED
             # A guest on its way back may have been started by hand: its home lacks all since the backup that it has.

@@ -46,7 +46,7 @@ def choose_replicas(standby: Standby, names: Sequence[str]) -> list[Replica]:
     return [replicas[name] for name in dict.fromkeys(names) or sorted(replicas)]
 
 
-def open_home(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
+def query_home_guests(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
     """Return the guests of the home. Raises UserError if it does not answer, or its clock is wrong."""
     reply, (least, most) = link.open(GUESTS)
     if least > CLOCK_AHEAD_S or most < -CLOCK_AHEAD_S:
@@ -127,8 +127,8 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
     say = standby.report
     replicas = choose_replicas(standby, names)
     points = points or EarlierPoints(standby)
-    waiting = {replica.guest for replica in replicas if is_at_home(standby, replica)}
-    guests = open_home(standby, link) if waiting else ()
+    still_at_home = {replica.guest for replica in replicas if is_at_home(standby, replica)}
+    guests = query_home_guests(standby, link) if still_at_home else ()
     errors = list(filter(None, [arrival.find_hook_error(standby.host, standby.settings)]))
     chosen = {}
     if not names:
@@ -136,18 +136,18 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
             say(f"{name}: stays at {link.other}: it has no site replica")
     for replica in replicas:
         name = replica.guest
-        is_set_back = points.is_given and is_done(replica)
-        if not names and not is_set_back and (reason := _why_left_out(link, guests, replica)):
+        gets_earlier_point = points.is_given and is_done(replica)
+        if not names and not gets_earlier_point and (reason := _find_reason_to_skip(link, guests, replica)):
             say(f"{name}: {reason}")
             continue
         try:
             _refuse_given_up(replica)
             earlier = points.check(replica)
             stored = earlier or read_complete_backup(standby, replica)
-            if name in waiting:
+            if name in still_at_home:
                 _check_at_home(link, guests, replica)
             if not earlier:
-                for note in standby.check_start(replica, stored, needs_place=name in waiting):
+                for note in standby.check_start(replica, stored, needs_place=name in still_at_home):
                     say(with_subject(name, note))
             chosen[name] = stored
         except UserError as error:
@@ -157,7 +157,7 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
     return sort_for_arrival(chosen if names else dict(sorted(chosen.items(), key=lambda item: read_priority(item[1]))))
 
 
-def _why_left_out(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> str:
+def _find_reason_to_skip(link: Link, guests: Sequence[HomeGuest], replica: Replica) -> str:
     guest = next((each for each in guests if each.guest == replica.guest), None)
     if is_done(replica) and not replica.is_twice:
         return "has been switched already"
@@ -202,18 +202,18 @@ def switch_guest(
         _refuse_given_up(replica)
         points = points or EarlierPoints(standby)
         replica = points.record(replica)
-        if is_fetched := is_at_home(standby, replica):
-            replica, stopped_at = _fetch(standby, link, replica, points)
+        if was_at_home := is_at_home(standby, replica):
+            replica, stopped_at = _take_from_home(standby, link, replica, points)
         with advise_on_failure(guest, link.other):
             if replica.state == RETURNING:
                 replica = standby.update(guest, state=TAKEN)
-            if not is_fetched:
+            if not was_at_home:
                 replica = replica_checks.verify_after_loss(standby, pull.finish_update(standby, replica))
             replica = points.go_back(replica)
             stored = read_complete_backup(standby, replica)
             standby.start(replica, stored)
             standby.update(guest, state=TAKEN, stage=STARTED)
-            if not is_fetched:
+            if not was_at_home:
                 double_run.take_again(standby, link, standby.find(guest))
             result = wait_for_arrival(standby, replica, stored, wait_s)
             outage_s = None if stopped_at is None or result.error else standby.host.now() - stopped_at
@@ -221,7 +221,9 @@ def switch_guest(
         return result.replace(outage_s=outage_s)
 
 
-def _fetch(standby: Standby, link: Link, replica: Replica, points: EarlierPoints) -> tuple[Replica, float | None]:
+def _take_from_home(
+    standby: Standby, link: Link, replica: Replica, points: EarlierPoints
+) -> tuple[Replica, float | None]:
     """Get a guest's last backup into its replica; also return when it still ran, if this call has stopped it."""
     name = replica.guest
     say = standby.report

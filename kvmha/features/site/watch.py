@@ -50,8 +50,8 @@ def _write_watch(host: Host, watch: Watch, before: Watch | None) -> None:
     """Replace the file, and keep what another node has told since it was read as ``before``."""
     with try_to_hold(host, LOCK, timeout=TIMEOUT_S):
         now = read_watch(host)
-        told = [taken for taken in now.taken if before is None or taken not in before.taken] if now else []
-        watch = watch.replace(taken=site_switch.merge_taken(watch.taken, told))
+        added = [taken for taken in now.taken if before is None or taken not in before.taken] if now else []
+        watch = watch.replace(taken=site_switch.merge_taken(watch.taken, added))
         if watch != now:
             host.write(WATCH, format_record(watch) + "\n")
 
@@ -64,7 +64,7 @@ def add_taken(host: Host, watch: Watch, taken: Iterable[Taken]) -> None:
 def query_standby(host: Host, watch: Watch, say: Callable[[str], None], *, is_dry_run: bool) -> WatchResult:
     """Ask, keep the answer, and pass news on to the other nodes, which may not have reached the standby."""
     before = read_watch(host)
-    known = before if before is not None and before.standby == watch.standby else watch
+    last = before if before is not None and before.standby == watch.standby else watch
     contacts = Link(host, watch.home, watch.standby, watch.hosts, say).contact_all(TAKEN_GUESTS, timeout=TIMEOUT_S)
     replies = [contact.reply for contact in contacts if contact.reply is not None]
     refusal = ""
@@ -73,18 +73,18 @@ def query_standby(host: Host, watch: Watch, say: Callable[[str], None], *, is_dr
             say(f"{watch.standby}: no answer from {contact.host}: {contact.problem}")
             if contact.state != ssh.SILENT:
                 refusal = refusal or f"{contact.host}: {contact.problem}"
-    taken = site_switch.merge_taken(*(reply.taken for reply in replies)) if replies else known.taken
+    taken = site_switch.merge_taken(*(reply.taken for reply in replies)) if replies else last.taken
     errors = [site_switch.format_refusal(watch.standby, refusal)] if refusal else []
     if not is_dry_run:
         now = round(host.wall_clock())
-        answered_at = now if replies else known.answered_at
-        watch = watch.replace(taken=taken, refusal=refusal, answered_at=answered_at, first_at=known.first_at or now)
+        answered_at = now if replies else last.answered_at
+        watch = watch.replace(taken=taken, refusal=refusal, answered_at=answered_at, first_at=last.first_at or now)
         try:
             _write_watch(host, watch, before)
         except OSError as error:
             # The cluster and the other nodes can still stop the guests.
             errors.append(f"{WATCH}: cannot be written: {error.strerror}")
-        if set(taken) - set(known.taken):
+        if set(taken) - set(last.taken):
             Link(host, watch.standby, watch.home, watch.nodes, say).contact_all(TELL, timeout=TIMEOUT_S, taken=taken)
     has_twice = any(reply.has_twice for reply in replies)
     return WatchResult(is_answered=bool(replies), taken=taken, errors=tuple(errors), has_twice=has_twice)
@@ -204,7 +204,7 @@ def follow_answer(cluster: HomeCluster, answer: Sequence[Taken], *, is_fresh: bo
     errors: list[str] = []
     guests = cluster.list_guests() if answer else ()
     stopped = []
-    unkept = []
+    unprotected = []
     for taken in answer:
         try:
             guest = next((each for each in guests if site_switch.is_meant(taken, each.guest, each.uuid)), None)
@@ -219,14 +219,14 @@ def follow_answer(cluster: HomeCluster, answer: Sequence[Taken], *, is_fresh: bo
             if not guest.is_held or site_switch.note_taken(absence, taken, is_held=True) != absence:
                 absence = home.stop_taken(cluster, taken)
             stopped.append(guest.guest)
-            unkept += [] if absence.is_kept else [taken.replace(guest=guest.guest)]
+            unprotected += [] if absence.is_kept else [taken.replace(guest=guest.guest)]
         except (UserError, CommandError) as error:
             errors.append(f"{taken.guest}: runs at {cluster.standby}, and cannot be stopped here: {error}")
     # The next look tries that again.
     with contextlib.suppress(CommandError):
         if stopped:
             cluster.clear_failures(*stopped)
-    for taken in unkept:
+    for taken in unprotected:
         try:
             # Another node is at it, or another command; the stop above waits for no claim.
             with contextlib.suppress(HeldError), cluster.hold("site watch", taken.guest, CHANGE, is_background=True):

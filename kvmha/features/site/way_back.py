@@ -60,15 +60,15 @@ def check_back(standby: Standby, link: Link, names: Sequence[str], keep: str = "
     for replica in (each for each in replicas if names and each.state == REPLICA):
         standby.report(f"{replica.guest}: is at {link.other} already")
     replicas = [replica for replica in replicas if replica.state != REPLICA]
-    guests = switch.open_home(standby, link) if replicas else ()
+    guests = switch.query_home_guests(standby, link) if replicas else ()
     for replica in replicas:
         try:
             if replica.stage in GIVEN_UP and not standby.is_active(replica):
                 _refuse_other_choice(link, replica, keep)
             elif _has_run(standby, replica):
-                _check_return(standby, link, guests, replica, _choose(replica, keep))
-            is_ordered = not names and bool(replica.backup)
-            priorities[replica.guest] = is_ordered and read_priority(switch.read_complete_backup(standby, replica))
+                _check_return(standby, link, guests, replica, _choose_kept_site(replica, keep))
+            has_priority = not names and bool(replica.backup)
+            priorities[replica.guest] = has_priority and read_priority(switch.read_complete_backup(standby, replica))
         except UserError as error:
             errors.append(str(error))
     if errors:
@@ -76,7 +76,7 @@ def check_back(standby: Standby, link: Link, names: Sequence[str], keep: str = "
     return sorted(priorities, key=priorities.__getitem__)
 
 
-def _choose(replica: Replica, keep: str) -> str:
+def _choose_kept_site(replica: Replica, keep: str) -> str:
     """Return whose data win: without an order, those that an interrupted way back was told to keep."""
     return keep or (replica.keep if replica.state == RETURNING else "")
 
@@ -153,17 +153,19 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
         elif not _has_run(standby, replica):
             replica = standby.update(guest, state=RETURNING, stage=UNDONE, keep="")
         else:
-            replica = _prepare(standby, link, replica, _choose(replica, keep))
+            replica = _copy_home_while_running(standby, link, replica, _choose_kept_site(replica, keep))
             is_next = replica.stage != STOPPING
             listener = LastBackupListener(standby, guest)
             with switch.advise_on_failure(guest, link.other):
-                replica = _release(standby, link, standby.update(guest, stage=STOPPING), listener, is_next=is_next)
+                replica = _stop_and_give_up(
+                    standby, link, standby.update(guest, stage=STOPPING), listener, is_next=is_next
+                )
             stopped_at = listener.stopped_at if is_next else None
-        with _tell_way_on(guest, link.other):
+        with _advise_to_repeat(guest, link.other):
             at = replica.at if replica.stage == RELEASED else 0.0
             taken = (name_taken(replica),)
             if replica.keep == HOME:
-                at = _restore_home(standby, link, replica)
+                at = _restore_own_data_at_home(standby, link, replica)
             elif is_given_up and at:
                 link.request(WRITE, taken=taken, at=at)
             if standby.is_active(replica):
@@ -173,8 +175,8 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
         # The wait for its service may have taken minutes.
         if standby.is_active(replica):
             raise SiteError(about(guest, format_twice(guest, standby.name)))
-        with _tell_way_on(guest, link.other):
-            _withdraw(standby, link, replica)
+        with _advise_to_repeat(guest, link.other):
+            _make_replica_again(standby, link, replica)
         for aside in filter(None, (each.absence.aside for each in reply.guests if replica.keep != HOME)):
             standby.report(format_aside(guest, link.other, aside))
         result = (reply.arrival or Arrival(guest=guest)).replace(guest=guest)
@@ -182,7 +184,7 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
 
 
 @contextlib.contextmanager
-def _tell_way_on(guest: str, home: str) -> Iterator[None]:
+def _advise_to_repeat(guest: str, home: str) -> Iterator[None]:
     try:
         yield
     except (UserError, CommandError) as error:
@@ -209,7 +211,7 @@ def _has_run_again(standby: Standby, replica: Replica) -> bool:
     return last.id != replica.backup and not is_same_time(last.at, replica.at)
 
 
-def _prepare(standby: Standby, link: Link, replica: Replica, keep: str) -> Replica:
+def _copy_home_while_running(standby: Standby, link: Link, replica: Replica, keep: str) -> Replica:
     """Record the way back, and have the home write most of a guest's data while it still runs here."""
     guest = replica.guest
     turn = replica.turn
@@ -220,18 +222,18 @@ def _prepare(standby: Standby, link: Link, replica: Replica, keep: str) -> Repli
     standby.report(f"{guest}: bringing its disks at {link.other} up to date while it runs here")
     backup = standby.back_up(guest)
     taken = (name_taken(replica.replace(turn=turn)),)
-    found = link.request(CHECK_RETURN, taken=taken, sizes={} if keep == HOME else backup.disks).guests
+    home_guests = link.request(CHECK_RETURN, taken=taken, sizes={} if keep == HOME else backup.disks).guests
     for target in sorted(replica.disks.keys() - backup.disks.keys()):
         standby.report(f"{guest}: {target} is not in its backups here, so it stays as it was at {link.other}")
     replica = standby.update(guest, state=RETURNING, stage=STARTED, turn=turn, keep=keep)
     if keep == HOME:
-        _restore_home(standby, link, replica)
-    elif not any(is_over(each.absence, turn) for each in found):
+        _restore_own_data_at_home(standby, link, replica)
+    elif not any(is_over(each.absence, turn) for each in home_guests):
         link.request(WRITE, taken=taken, at=backup.at)
     return replica
 
 
-def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
+def _restore_own_data_at_home(standby: Standby, link: Link, replica: Replica) -> float:
     """Have the home's disks hold what the guest last wrote there; return that backup's time, or 0 if it needs none.
 
     A way back that was begun has overwritten them, but only after they were kept.
@@ -251,7 +253,9 @@ def _restore_home(standby: Standby, link: Link, replica: Replica) -> float:
     return link.request(WRITE, taken=(name_taken(replica),), at=at).at
 
 
-def _release(standby: Standby, link: Link, replica: Replica, listener: LastBackupListener, *, is_next: bool) -> Replica:
+def _stop_and_give_up(
+    standby: Standby, link: Link, replica: Replica, listener: LastBackupListener, *, is_next: bool
+) -> Replica:
     """Stop a guest, have the home write its last backup or keep that aside, and give the guest up."""
     guest = replica.guest
     keep = replica.keep
@@ -272,25 +276,25 @@ def _release(standby: Standby, link: Link, replica: Replica, listener: LastBacku
         standby.report(f"{guest}: {link.other} has taken the guest back, and runs it from its own disks")
         keep = HOME
     if keep == HOME:
-        shared_at = set_aside(standby, last, _find_fork(link, replica))
+        shared_at = set_aside(standby, last, _find_last_common_time(link, replica))
         # The disks here lack all that it has written there since the switch, and an estimated loss has to say so.
         at = min(replica.at, shared_at)
         standby.report(format_aside(guest, standby.name, last.id))
     disks = {target: disk.replace(size=last.disks.get(target, disk.size)) for target, disk in replica.disks.items()}
-    # With other disks than those of the record, the next pull compares all of them.
+    # If the guest has got or lost a disk here, the replica counts as holding no backup: the next pull compares all.
     backup = last.id if last.disks.keys() == disks.keys() else ""
     return standby.update(
         guest, stage=RELEASED, disks=disks, backup=backup, at=at, keep=keep, is_twice=False, marks=marks, damage=""
     )
 
 
-def _find_fork(link: Link, replica: Replica) -> float:
+def _find_last_common_time(link: Link, replica: Replica) -> float:
     """Return the time after which the home's copy of a guest has nothing that was written here."""
     guest = double_run.find_at_home(link.request(GUESTS).guests, replica)
     return max(replica.switched_at or replica.at, 0.0 if guest is None else guest.absence.resumed_at)
 
 
-def _withdraw(standby: Standby, link: Link, replica: Replica) -> None:
+def _make_replica_again(standby: Standby, link: Link, replica: Replica) -> None:
     """Make a guest that its home has resumed a replica again."""
     guest = replica.guest
     standby.withdraw(replica)

@@ -53,8 +53,7 @@ def _check_storage_wait(facts: Facts) -> Iterator[RuleResult]:
                     yield Problem(
                         subject=guest.id,
                         message="if the guest's storage is lost, I/O waits longer than a stop may take: "
-                        "the stop fails, "
-                        f"and {node} is fenced{_guests_there(host, disk)}",
+                        f"the stop fails, and {node} is fenced{_guests_there(host, disk)}",
                         chain=f"{wait.chain} >= stop {stop_s:g} s{_fencing(facts, node)}",
                         commands=_longer_stop(facts, guest, wait.seconds) if _is_drbd_alone(disk) else (),
                         by_hand=() if _is_drbd_alone(disk) else _shorter_wait(disk, stop_s, node),
