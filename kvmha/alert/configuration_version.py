@@ -49,8 +49,8 @@ def may_win(status: ClusterStatus) -> bool:
 def raise_version(host: Host) -> None:
     """Raise the version. Raises CommandError."""
     root = host.run("cibadmin", "--query", "--no-children", timeout=TIMEOUT_S).out
-    found = re.search(r'\sadmin_epoch="(\d+)"', root)
-    version = max(int(found[1]) + 1 if found else 0, int(host.wall_clock() / 60))
+    match = re.search(r'\sadmin_epoch="(\d+)"', root)
+    version = max(int(match[1]) + 1 if match else 0, int(host.wall_clock() / 60))
     host.run("cibadmin", "--modify", "--xml-text", f'<cib admin_epoch="{version}"/>', timeout=TIMEOUT_S)
     with contextlib.suppress(OSError):
         host.write(RAISED, "")

@@ -185,7 +185,7 @@ def _end_agents(host: Host, fencers: Collection[int], agents: set[str]) -> None:
 
 def _end_agent(host: Host, pid: int, agents: set[str]) -> None:
     def is_agent() -> bool:
-        return any(word.rpartition("/")[2] in agents for word in host.cmdline(pid))
+        return any(argument.rpartition("/")[2] in agents for argument in host.cmdline(pid))
 
     with contextlib.suppress(OSError):
         host.kill(pid, SIGKILL, still=is_agent, wait=0.0)

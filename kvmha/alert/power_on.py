@@ -109,8 +109,8 @@ def _without_stale_join(host: Host, status: ClusterStatus, node: str) -> Cluster
 
 
 def _is_stale_join(host: Host, status: ClusterStatus, node: str) -> bool:
-    seen = status.node(node)
-    return seen is not None and seen.is_pending and crm_node.is_absent(host, node)
+    node_status = status.node(node)
+    return node_status is not None and node_status.is_pending and crm_node.is_absent(host, node)
 
 
 def _tell_of_wait(host: Host, status: ClusterStatus, node: str) -> None:

@@ -104,7 +104,8 @@ class NodeAccess:
         code = None
         try:
             with open(fd, encoding="utf-8", errors="replace") as output:
-                for line in traced.trace.take_from_stream(output) if traced else output:
+                lines = traced.trace.take_from_stream(output) if traced else output
+                for line in lines:
                     on_line(line.rstrip("\n"))
             code = self.host.wait(pid, timeout=ssh.CONNECT_LIMIT)
         finally:

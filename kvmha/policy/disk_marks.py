@@ -12,8 +12,15 @@ from kvmha.record import Record
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
+    from typing import Final, Literal
 
-SAME, UNSEEN, DOUBT, WRITTEN = VERDICTS = "same", "unseen", "doubt", "written"
+    MarkVerdict = Literal["same", "unseen", "doubt", "written"]
+
+SAME: Final = "same"
+UNSEEN: Final = "unseen"
+DOUBT: Final = "doubt"
+WRITTEN: Final = "written"
+VERDICTS: tuple[MarkVerdict, ...] = (SAME, UNSEEN, DOUBT, WRITTEN)
 """A disk is unchanged; shows no write, but cannot prove that; may be another one; has been written to."""
 
 CYCLE_S = 28 * DAY_S
@@ -35,7 +42,7 @@ class DiskMark(Record):
     """The count; of a file its size and time."""
 
 
-def judge_mark(old: DiskMark | None, new: DiskMark | None) -> str:
+def judge_mark(old: DiskMark | None, new: DiskMark | None) -> MarkVerdict:
     """Return what two marks say of the time between them."""
     if old is None or new is None or not old.place or (old.place, old.counter) != (new.place, new.counter):
         return DOUBT
@@ -46,7 +53,7 @@ def judge_mark(old: DiskMark | None, new: DiskMark | None) -> str:
     return SAME if old.identity else UNSEEN
 
 
-def judge_marks(old: Mapping[str, DiskMark], new: Mapping[str, DiskMark], targets: Iterable[str]) -> str:
+def judge_marks(old: Mapping[str, DiskMark], new: Mapping[str, DiskMark], targets: Iterable[str]) -> MarkVerdict:
     """Return the worst verdict on these disks."""
     return max((judge_mark(old.get(each), new.get(each)) for each in targets), key=VERDICTS.index, default=SAME)
 

@@ -151,9 +151,10 @@ def plan_pieces(
     used = set(range(len(sizes))) - whole_pieces(zeros, disk_size)
     written = {index for index in used if seconds[index] == now}
     unchanged = used - written
+    candidates = unchanged if checks_unchanged else set()
     checked = {
         index
-        for index in (unchanged if checks_unchanged else ())
+        for index in candidates
         if _has_turn(index, *span) or before.get(index, 0) % SECOND != holes.get(index, 0) // SECTOR
     }
     if checks_unchanged and unchanged and not checked & before.keys():

@@ -197,7 +197,9 @@ def with_boot_order(machine: Machine, keys: Iterable[str]) -> Machine:
     known = {ANY_DISK, *(drive.key for drive in machine.drives), *(card.key for card in machine.cards)}
     order = tuple(dict.fromkeys(key for key in keys if key in known))
     others = [drive.key for drive in machine.disks if drive.key not in order]
-    devices = (each for key in order for each in (others if key == ANY_DISK else (key,)))
+    devices: list[str] = []
+    for key in order:
+        devices += others if key == ANY_DISK else [key]
     places = {key: place for place, key in enumerate(devices, 1)}
     return machine.replace(
         drives=tuple(drive.replace(boot=places.get(drive.key, 0)) for drive in machine.drives),

@@ -1,5 +1,16 @@
 """What a domain's state means for the cluster: running, degraded, failed or stopped.
 
+libvirt gives a domain a *state* and a *reason*, such as paused (ioerror). The table below maps each pair to a
+*verdict*, which the monitor returns as its exit code:
+
+    verdict   exit code  Pacemaker then
+    RUNNING   0          does nothing
+    DEGRADED  190        shows the reason, and leaves the guest alone
+    FAILED    1          stops the guest, and starts it again
+    STOPPED   7          takes it as absent from this node
+
+For four kinds of state the operator chooses the verdict (StateSettings).
+
 Invariant: only a domain without a QEMU process is stopped. Whatever else a state says, a guest that has a process is
 running, degraded or failed, so that nobody starts it a second time without stopping it here first.
 """

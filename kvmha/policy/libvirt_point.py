@@ -56,7 +56,8 @@ def _find_mistakes(
     strays = [
         (guest.name, node)
         for guest in list_cluster_guests(snapshot)
-        for node in (() if guest.name in status.double_runs else run_state.find_strays(guest, answers))
+        if guest.name not in status.double_runs
+        for node in run_state.find_strays(guest, answers)
     ]
     for name, node in strays[:1]:
         message = "; ".join(f"{name} runs on {node}, where the cluster has not started it" for name, node in strays)

@@ -8,10 +8,16 @@ from kvmha.record import Record
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
+    from typing import Final, Literal
 
     from kvmha.policy.guest_performance import PerformanceSample
 
-WELL, CHANGED, UNREACHABLE = RESULTS = ("well", "changed", "unreachable")
+    CheckResult = Literal["well", "changed", "unreachable"]
+
+WELL: Final = "well"
+CHANGED: Final = "changed"
+UNREACHABLE: Final = "unreachable"
+RESULTS: tuple[CheckResult, ...] = (WELL, CHANGED, UNREACHABLE)
 """The result of a check: all is as before; something is not; what answered before does not answer any more."""
 
 
@@ -132,7 +138,7 @@ def _compare_measured(before: GuestCondition, after: GuestCondition) -> Iterator
         yield MigrationFinding(code="performance", said=comparison.said)
 
 
-def judge(findings: tuple[MigrationFinding, ...]) -> str:
+def judge(findings: tuple[MigrationFinding, ...]) -> CheckResult:
     """Return the result of a check, one of RESULTS."""
     if any(finding.is_lost for finding in findings):
         return UNREACHABLE

@@ -1,4 +1,31 @@
-"""What one node knows of its peers' data, through crashes.
+"""What one node knows of its DRBD peers' data, through crashes.
+
+DRBD compares two disks only while they are connected. A node that comes up alone cannot learn from DRBD whether its
+peer was written meanwhile. So each node keeps an *account* (PeerDataAccount) on its own disk, which the agent's actions
+update. The account has a *standing* for each peer: how that peer's data compare to this node's.
+
+    standing  the peer's data are                    this node may be promoted without the peer
+    UNSEEN    not known                              no
+    EQUAL     the same, or being synchronised        yes
+    BEHIND    older                                  yes
+    AHEAD     newer                                  no
+    PARTED    different: both may have been written  no
+    CLIENT    none, as it is diskless by intention   yes
+
+Each peer begins as UNSEEN. While it is connected, DRBD's disk states decide. While it is away, these are the main
+steps; ``_standing_when_away`` has all of them, in the order in which they count:
+
+    EQUAL, UNSEEN  -> BEHIND  this node is promoted and may write, or DRBD has outdated the peer
+    EQUAL          -> AHEAD   the peer was promoted, and the cluster still has it online after SURE_AFTER_S
+    EQUAL          -> PARTED  both were promoted when the connection was lost
+    EQUAL          -> UNSEEN  this node has begun a new life
+    BEHIND         -> UNSEEN  a new life, and DRBD's metadata show no writes that the peer lacks
+    BEHIND         -> PARTED  the peer's notice says WENT_ON; from EQUAL or UNSEEN that leads to AHEAD
+    most           -> PARTED  DRBD has given the connection up (StandAlone)
+
+A *life* is the time from a start of the resource to its stop, or to the node's reboot. A node *goes on* if it is
+written without its peer. A *notice* is a node attribute by which it tells the others so (WENT_ON), or that it was
+stopped in sync (LEFT). A *look* is one reading of DRBD's state by an action.
 
 Invariant: nothing that is not known counts as harmless. A peer counts as equal only while this node was up without a
 gap since both sides were connected and current, and as behind only where this node itself has gone on without it, or
@@ -184,7 +211,7 @@ def _update_peer(
         if account.life == life and not before.lost and node is not None and node.is_online and node.is_promoted:
             # It may have been promoted and lost between two looks.
             before = before.replace(role=PRIMARY)
-        before = _with_absence(before, node, now)
+        before = _with_cluster_view(before, node, now)
     standing = _standing_when_away(before, account, replica, peer, life, now, nodes)
     is_same = standing == before.standing
     return before.replace(
@@ -194,7 +221,7 @@ def _update_peer(
     )
 
 
-def _with_absence(before: PeerKnowledge, node: NodeView | None, now: float) -> PeerKnowledge:
+def _with_cluster_view(before: PeerKnowledge, node: NodeView | None, now: float) -> PeerKnowledge:
     """Return what is known of a peer that is away after what the cluster says of its node.
 
     One that resets itself may be back before its fencing counts as done, so that nobody ever sees it off. Whoever was
@@ -204,8 +231,8 @@ def _with_absence(before: PeerKnowledge, node: NodeView | None, now: float) -> P
         return before
     was_off = not node.is_unclean and node.fenced > (before.lost if node.is_online else before.since)
     # What it was before says nothing of what came up again; of what it wrote before, it does.
-    is_over = was_off and before.standing != PARTED
-    return before.replace(missed=before.missed or now, role="Unknown" if is_over else before.role)
+    is_role_void = was_off and before.standing != PARTED
+    return before.replace(missed=before.missed or now, role="Unknown" if is_role_void else before.role)
 
 
 def _standing_when_connected(replica: Replica, peer: Peer) -> Standing:
@@ -272,11 +299,11 @@ def _standing_by_disks(before: PeerKnowledge, replica: Replica, peer: Peer) -> S
     It keeps that of a disk which it has outdated, and of half a resynchronisation.
     """
     # Of two that were promoted it outdates one for the other, which goes on; that says nothing to one that does not.
-    is_open = before.standing != AHEAD and (before.standing != PARTED or replica.is_promoted)
-    if is_left_behind(peer) and is_open:
+    may_be_behind = before.standing != AHEAD and (before.standing != PARTED or replica.is_promoted)
+    if is_left_behind(peer) and may_be_behind:
         return BEHIND
-    is_ours_old = any(volume.disk in DISK_OLDER for volume in replica.volumes)
-    if is_ours_old and before.standing == EQUAL and not any(one.is_up_to_date for one in replica.peers):
+    is_own_disk_older = any(volume.disk in DISK_OLDER for volume in replica.volumes)
+    if is_own_disk_older and before.standing == EQUAL and not any(other.is_up_to_date for other in replica.peers):
         return AHEAD
     return None
 

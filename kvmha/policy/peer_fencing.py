@@ -1,5 +1,20 @@
 """What a promoted node does about a DRBD peer that it lost: wait, exclude it, step down, or have it fenced.
 
+When DRBD loses a peer it suspends the I/O and calls the fence-peer handler, whose exit code says whether the node may
+go on alone. The handler asks the cluster, gets one *act* from the table in ``decide_peer_fencing``, carries it out, and
+asks again, until an act ends it:
+
+    act         when                                             then
+    GIVE_UP     this node has no right to go on, or no need      ends; the peer is not reported as out of the way
+    CONSTRAIN   the peer is off, or online and not promoted      ends, once the peer is excluded; the I/O goes on
+    WAIT        the peer's state is unknown, or may yet change   asks again
+    STEP_DOWN   both are promoted, and the guest is not here     demotes this node, and asks again
+    CLAIM       both are promoted, and the guest is here         excludes the peer, and asks again
+    FENCE_PEER  both are promoted, and the peer's time is over   excludes the peer, has it fenced, and asks again
+
+To *exclude* a peer is to write a constraint that keeps Pacemaker from promoting it. Both nodes are promoted only during
+a live migration.
+
 Invariant: DRBD is told that the peer is out of the way (exit codes 4 and 7 of its fence-peer handler) only if the peer
 is powered off, or the cluster has been kept from promoting it, or it has no disk and was not promoted. Never because
 nobody knows; and never 5, which lets a promoted node with current data go on, for a peer that may be running.

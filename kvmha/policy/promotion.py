@@ -1,5 +1,19 @@
 """Whether a replica may be promoted, and how well it would serve.
 
+Pacemaker promotes the replica with the highest score, and none without a score. So there are two gates. Each monitor
+sets the score (``score_replica``); the defaults are those of PromotionScores:
+
+    the replica                                                     score
+    cannot be promoted by DRBD, or a peer may hold newer data       none
+    has current data, and is promoted or no peer is in doubt        best
+    has current data, and a peer that is away is in doubt           alone
+    has no current data, and would work on those of a peer          remote
+    has data that are consistent, and perhaps not the newest        consistent
+
+The promotion itself then asks again, with the cluster's view of the nodes (``why_not_promote``): a peer that is away
+must hold nothing newer, and must not be able to write. ``known`` is this node's account of its peers; peer_data
+explains it, and the standings in it.
+
 Invariant: no replica is promoted while a peer may hold newer data. After a crash a disk that calls itself UpToDate may
 be old, for DRBD compares disks only when it connects; so this node keeps its own account of each peer (peer_data), and
 what it cannot account for counts as newer. The score is never above what DRBD itself says may be promoted. Both give

@@ -1,5 +1,14 @@
 """One node's replica of a DRBD resource, and its health.
 
+DRBD describes a replica by four kinds of state. The node has a *role*: Primary (promoted, it can be written) or
+Secondary. Each volume has a *disk state*: UpToDate; Consistent, if it is whole but not known to be the newest;
+Outdated, if it is whole but old; Inconsistent, during a resynchronisation; or Diskless. Each peer has a *connection
+state*: Connected; Connecting, while DRBD waits for it; or StandAlone, if DRBD no longer tries. Each volume of a peer
+has a *replication state*: Off, Established, or a step of a resynchronisation or verification. The rest are transitions.
+
+``judge_health`` makes one of three levels of them. FAILED: the replica is promoted and cannot serve I/O. REDUCED: it
+lacks a disk, a peer or quorum, or is being synchronised. WELL: neither.
+
 Invariant: a replica is called well only if every word that DRBD says of it is one of the healthy ones. A word that is
 not known here, such as one of a later version, counts as reduced and never as well.
 """
@@ -224,9 +233,9 @@ def judge_health(replica: Replica, *, suspended_for: float, patience: float, spl
     failed = _failures(replica, suspended_for, patience) if replica.is_promoted else []
     if failed:
         return Health(level=FAILED, reasons=tuple(failed))
-    reduced = [short for peer in replica.peers if peer.name in split for short in _split_brain_reasons(peer)]
+    reduced = [reason for peer in replica.peers if peer.name in split for reason in _split_brain_reasons(peer)]
     reduced += _own_shortfalls(replica)
-    reduced += [short for peer in replica.peers if peer.name not in split for short in _peer_shortfalls(peer)]
+    reduced += [reason for peer in replica.peers if peer.name not in split for reason in _peer_shortfalls(peer)]
     return Health(level=REDUCED if reduced else WELL, reasons=tuple(reduced))
 
 
@@ -243,12 +252,12 @@ def _failures(replica: Replica, suspended_for: float, patience: float) -> list[s
     for volume in replica.volumes:
         if volume.has_quorum is False:
             failures.append(f"volume {volume.number} has no quorum, and its I/O fails")
-        elif volume.disk != UP_TO_DATE and not _is_elsewhere(replica, volume.number):
+        elif volume.disk != UP_TO_DATE and not _has_current_peer(replica, volume.number):
             failures.append(f"volume {volume.number} is {volume.disk}, and no peer has its data")
     return failures
 
 
-def _is_elsewhere(replica: Replica, number: int) -> bool:
+def _has_current_peer(replica: Replica, number: int) -> bool:
     """Tell whether a peer within reach has current data of a volume."""
     return any(
         volume.number == number and volume.disk == UP_TO_DATE
@@ -285,14 +294,14 @@ def _peer_shortfalls(peer: Peer) -> list[str]:
         return [f"{peer.name} is not connected ({peer.connection})"]
     shortfalls = []
     for volume in peer.volumes:
-        is_whole = volume.disk == UP_TO_DATE or volume.is_client
-        if volume.replication in IN_STEP and is_whole:
+        is_current = volume.disk == UP_TO_DATE or volume.is_client
+        if volume.replication in IN_STEP and is_current:
             continue
         details: list[str] = [volume.replication] if volume.replication not in IN_STEP else []
         if volume.percent_done is not None:
             details.append(f"{volume.percent_done:.1f} % done")
         if volume.resync_suspended != "no":
             details.append(f"paused ({volume.resync_suspended})")
-        details += [] if is_whole else [f"its disk is {volume.disk}"]
+        details += [] if is_current else [f"its disk is {volume.disk}"]
         shortfalls.append(f"{peer.name}, volume {volume.number}: {', '.join(details)}")
     return shortfalls

@@ -104,7 +104,8 @@ def copy_slices(
     total = max((piece.start + piece.size for piece in pieces), default=0)
     for piece in pieces:
         for offset in range(max(done - piece.start, 0), piece.size, SLICE):
-            start, size = piece.start + offset, min(SLICE, piece.size - offset)
+            start = piece.start + offset
+            size = min(SLICE, piece.size - offset)
 
             def note_progress(copied: int, _size: int, start: int = start) -> None:
                 on_progress(start + copied, total)

@@ -41,7 +41,8 @@ class GuestUser(Record):
 def find_guest_user(host: Host) -> GuestUser:
     """Return the user that qemu.conf names, or else that of the distribution's libvirt."""
     settings = qemu_conf.read(host)
-    for name in (settings["user"],) if "user" in settings else DEFAULT_USERS:
+    names = (settings["user"],) if "user" in settings else DEFAULT_USERS
+    for name in names:
         ids = host.find_user(name.lstrip("+"), settings.get("group", "").lstrip("+"))
         if ids is not None:
             return GuestUser(name=name, uid=ids[0], gid=ids[1])

@@ -158,7 +158,8 @@ def explain_stranded(
     reasons: list[PlacementReason] = []
     nearest: tuple[int, str] | None = None
     survivors = sorted(_survivors(survey, lost), key=lambda host: host.name)
-    for host in survivors if is_full else survivors[:1]:
+    explained = survivors if is_full else survivors[:1]
+    for host in explained:
         static = list(static_reasons(need, host))
         full = list(survey.bins.why_full(demand, host.name, item.claim))
         reasons += [*static, *full]

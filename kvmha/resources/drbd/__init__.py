@@ -1,5 +1,19 @@
 """ocf:kvmha:DRBD, a replica of a DRBD resource that the cluster promotes.
 
+A replica is in one of three states, which the monitor reports:
+
+               start                    promote
+    down (7)  ------->  unpromoted (0)  ------->  promoted (8)
+              <-------                  <-------
+                stop                    demote
+
+A replica that runs with a shortfall, such as a lost peer, is 190, or 191 if it is promoted. One that is promoted and
+cannot serve I/O is 9. In a *plain clone* Pacemaker knows no roles and gets 0, 190 or 1: there a guest or a command
+promotes the replica (held_role), or a DRBDPrimary does (primary).
+
+Besides, the monitor finishes what other processes have left. Each of them leaves a *mark*, a file with the resource's
+name: for a held role, for two primaries, for a constraint of the fence-peer handler, and for a split brain.
+
 Invariant: monitor and stop ask the kernel and need no configuration file; "not running" and a successful stop mean that
 the kernel has no such resource. No replica is promoted while a peer may hold newer data (policy.promotion). The
 promotion score follows the state, and never changes the result of an action.
@@ -74,7 +88,7 @@ class DRBD(Agent):
             return codes.NOT_RUNNING
         if not state.replica.volumes:
             raise OcfError(codes.ERR_GENERIC, f"{resource}: no volume (half brought up, or half taken down)")
-        state = self._update_beside(resource, state)
+        state = self._update_marks(resource, state)
         score = promotion_score.update_score(self, resource, state, is_forced=self.env.is_probe)
         return self._judge(resource, state, score)
 
@@ -124,7 +138,7 @@ class DRBD(Agent):
 
     # ---------------------------------------------------------------- monitor
 
-    def _update_beside(self, resource: str, state: ReplicaState) -> ReplicaState:
+    def _update_marks(self, resource: str, state: ReplicaState) -> ReplicaState:
         """Update the marks, constraints and notices of the replica, if a mark or a change says that it is needed."""
         if state.mismatched and not self.env.is_probe:
             state = self._reconnect(resource, state)
@@ -186,10 +200,10 @@ class DRBD(Agent):
         except (CommandError, OSError) as error:
             return state.replace(trouble=state.trouble or f"cannot connect again: {error}")
 
-    def _is_in_use(self, seen: replica.Replica) -> bool:
+    def _is_in_use(self, own: replica.Replica) -> bool:
         """Tell whether a held replica needs no care: its last opener still has the device."""
-        opener = state_file.read(self.host, HELD_MARKS, seen.resource).get("opener", "")
-        is_open = self.host.link(opener) in [f"/dev/drbd{minor}" for minor in seen.minors]
+        opener = state_file.read(self.host, HELD_MARKS, own.resource).get("opener", "")
+        is_open = self.host.link(opener) in [f"/dev/drbd{minor}" for minor in own.minors]
         return is_open and not self.env.is_probe
 
     def _watch_held_role(self, resource: str, state: ReplicaState) -> ReplicaState:

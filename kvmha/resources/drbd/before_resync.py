@@ -51,10 +51,9 @@ def peers_to_keep_apart(agent: Agent, resource: str) -> dict[str, str]:
     """
     if not agent.values.get("stale_data_guard", True):
         return {}
-    host = agent.host
     conf = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
-    account = peer_data_store.read(host, resource)
-    reasons = {peer.name: _divergence(host, resource, peer.name, conf, is_target=False) for peer in account.peers}
+    account = peer_data_store.read(agent.host, resource)
+    reasons = {peer.name: _divergence(agent.host, resource, peer.name, conf, is_target=False) for peer in account.peers}
     return {name: reason for name, reason in reasons.items() if reason}
 
 

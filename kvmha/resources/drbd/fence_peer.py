@@ -1,8 +1,17 @@
 """DRBD's handlers fence-peer, for a promoted node that has lost a peer, and unfence-peer, for its return.
 
+DRBD starts one fence-peer handler for each resource, and suspends its I/O until that ends. Each handler puts a
+*request* into the peer's queue (fencing_queue), and is then in one of three states:
+
+    waiting   another handler has the queue's lock; this one looks for an answer to its request
+    serving   it has the lock, the *turn*: it asks the cluster, and acts for all open requests (lost_peer)
+    answered  its request has an exit code, which it returns to DRBD
+
+If its time is up first, the I/O stays suspended, and a monitor goes on with the work (late_resume).
+
 Invariant: DRBD is told that the peer is fenced only if the peer is powered off, or itself has the constraint that keeps
-it from promotion, or has no disk. Until then the I/O stays suspended, and the handler ends in its time. Its
-states are the table in policy.peer_fencing.
+it from promotion, or has no disk. Until then the I/O stays suspended, and the handler ends in its time. What it does
+about the peer is the table in policy.peer_fencing.
 
 DRBD 8.4 calls ``unfence-peer`` on the node that fenced and ``after-resync-target`` on the one that was behind (seen
 with 8.4.11); DRBD 9 calls ``unfence-peer``, and nothing when a peer without a disk is back (seen with 9.2.16). One
@@ -29,9 +38,11 @@ from kvmha.tools.pacemaker import lost_nodes, promotion_constraints
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from typing import NoReturn
+    from typing import Literal, NoReturn
 
     from kvmha.policy.replica import Replica
+
+    HandlerAct = Literal["fence", "release"]
 
 TIMEOUT = 120.0
 """Seconds for the peer's fencing; more than a cluster's stonith-timeout, which is 60 s by default."""
@@ -88,7 +99,7 @@ def _wait_for_code(call: HandlerCall, queue: FencingQueue, request: Request, pee
             queue.answer(codes)
             if request in codes:
                 return codes[request]
-            _clear_way(call, peer)
+            _act_on_open_requests(call, peer)
         if not call.time_left(POLL):
             return HANDLER_ERROR
         if peer.is_unfenced:
@@ -120,11 +131,11 @@ def _wait_for_fencing(call: HandlerCall, request_at: float) -> None:
         pause = lost_nodes.compute_pause(POLL, host.now() - asked_at)
 
 
-def _clear_way(call: HandlerCall, peer: LostPeer) -> None:
-    if guestless := peer.clear_way():
+def _act_on_open_requests(call: HandlerCall, peer: LostPeer) -> None:
+    if to_demote := peer.clear_way():
         from kvmha.resources.drbd import held_role
 
-        held_role.step_down(call, guestless)
+        held_role.step_down(call, to_demote)
 
 
 def _wait_for_replica(call: HandlerCall, resource: str, peer: str) -> Replica | None:
@@ -170,12 +181,12 @@ def release(call: HandlerCall, resource: str, peer: str) -> int:
     return 0
 
 
-def main(act: str) -> NoReturn:
+def main(act: HandlerAct) -> NoReturn:
     """Run the handler's process, and exit; ``act`` is ``fence`` or ``release``, the argument its timeout."""
     os._exit(run(act, sys.argv[1:], os.environ, Host()))
 
 
-def run(act: str, arguments: list[str], environ: Mapping[str, str], host: Host) -> int:
+def run(act: HandlerAct, arguments: list[str], environ: Mapping[str, str], host: Host) -> int:
     """Handle one call, and return the exit code."""
     resource = environ.get("DRBD_RESOURCE", "")
     peer = peer_of(environ)

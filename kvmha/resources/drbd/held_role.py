@@ -1,5 +1,15 @@
 """The Primary role of a replica that has no DRBDPrimary: a guest or a command holds it while it uses the device.
 
+Such a replica has a *mark* (held_mark): a file here, and a node attribute that tells the other nodes. Its states are:
+
+    free       no mark, Secondary
+    held       marked, Primary              from ``promote``; ``release`` leads back to free once the device is closed
+    migrating  held, two primaries allowed  from ``allow_target``, on the source of a live migration
+
+While the source is migrating, the target goes from free to held by ``promote_as_target``. The node that ends up without
+the guest is released: the source after a success, the target after a failure. Then the source is held again
+(``take_back``). A node that has lost its peer, and whose guest is on that peer, is released by ``step_down``.
+
 The promotion, the demotion and the time with two primaries are those of DRBDPrimary, with all its guards.
 
 Invariant: a replica is never promoted here without its mark, and the mark goes only after the demotion. A marked
@@ -207,7 +217,7 @@ class HeldRole(DRBDPrimary):
             if is_over and self._publish():
                 dual_primary.close(self, now=True)
 
-    def _is_given_up(self) -> bool:
+    def _is_migration_over(self) -> bool:
         """Tell on the target whether the source says that its migration is over; False if that is not known."""
         try:
             values = list(cluster_nodes.query_held(self, self.resource).values())
@@ -228,11 +238,11 @@ class HeldRole(DRBDPrimary):
             if side == SOURCE:
                 self._end_dead_migration()
             # Over a path that is cut libvirt hears nothing of the end, and keeps the copy for hours.
-            elif "absent" in migrating_guest.find_qemus(self.host, replica).values() and self._is_given_up():
+            elif "absent" in migrating_guest.find_qemus(self.host, replica).values() and self._is_migration_over():
                 migrating_guest.end_qemus(self, replica, "absent")
             descriptor = openers.find_descriptor(self.host, replica)
             if descriptor:
-                self._note_opener(descriptor)
+                self._record_opener(descriptor)
             elif self.env.is_probe and replica.is_promoted:
                 with self.locked():
                     self._publish()
@@ -247,7 +257,7 @@ class HeldRole(DRBDPrimary):
             return opened_by and f"stays promoted while another node is promoted too: {opened_by}"
         return ""
 
-    def _note_opener(self, descriptor: str) -> None:
+    def _record_opener(self, descriptor: str) -> None:
         """Spare the next monitors their work, once the attribute is written: it is lost when Pacemaker stops here."""
         with self.locked():
             if self._publish() and held_mark.is_marked(self.host, self.resource):
@@ -265,7 +275,11 @@ class HeldRole(DRBDPrimary):
         wait = min(wait, self.time_left() / 3)
         try:
             with self._lock(lock_path(self.resource), min(wait, LOCK_LIMIT)) as is_free:
-                if is_free and held_mark.is_marked(self.host, self.resource) and not (spares_target and self._awaits()):
+                if (
+                    is_free
+                    and held_mark.is_marked(self.host, self.resource)
+                    and not (spares_target and self._awaits_guest())
+                ):
                     self._release(wait)
         except (OcfError, CommandError, OSError) as error:
             self._warn(f"stays promoted: {error}")
@@ -282,8 +296,8 @@ class HeldRole(DRBDPrimary):
             except (OcfError, CommandError, OSError) as error:
                 self._warn(f"stays promoted: {error}")
 
-    def _awaits(self) -> bool:
-        return dual_primary.awaits_guest(self.host, self.resource) and not self._is_given_up()
+    def _awaits_guest(self) -> bool:
+        return dual_primary.awaits_guest(self.host, self.resource) and not self._is_migration_over()
 
     def _release(self, wait: float) -> None:
         replica = self.read_replica()
@@ -293,12 +307,12 @@ class HeldRole(DRBDPrimary):
             elif not self._wait_until_closed(replica, wait):
                 return
             else:
-                self._note_rest(replica)
+                self._record_resting(replica)
             demote.demote_replica(self, reserve=max(self.time_left() - CLOSE_LIMIT, 0.0))
         dual_primary.close(self, now=True)
         held_mark.remove(self, self.resource)
 
-    def _note_rest(self, replica: Replica) -> None:
+    def _record_resting(self, replica: Replica) -> None:
         """Let a replica that went on alone be promoted again: a guest that crashes in a split brain has to start."""
         if any(map(is_left_behind, replica.peers)):
             with contextlib.suppress(OSError):

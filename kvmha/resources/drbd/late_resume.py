@@ -96,10 +96,9 @@ def _list_lost(replica: Replica) -> list[str]:
 
 def _list_others(call: HandlerCall, resource: str) -> list[Replica]:
     """Return the other replicas of kvmha's agents whose handlers have had their time. Raises CommandError."""
-    host = call.host
-    names = set(host.list_names(f"{state_file.FOLDER}/{replica_state.STATE_FILE}")) - {resource}
-    names = {name for name in names if _read_state(host, name).get("fencing") and _is_overdue(host, name)}
-    replicas = drbd.replicas(host, timeout=query_limit(call, drbd.TIMEOUT)) if names else ()
+    names = set(call.host.list_names(f"{state_file.FOLDER}/{replica_state.STATE_FILE}")) - {resource}
+    names = {name for name in names if _read_state(call.host, name).get("fencing") and _is_overdue(call.host, name)}
+    replicas = drbd.replicas(call.host, timeout=query_limit(call, drbd.TIMEOUT)) if names else ()
     return [each for each in replicas if each.resource in names and each.waits_for_fencing]
 
 

@@ -26,14 +26,13 @@ def describe_openers(agent: Agent, replica: Replica) -> str:
 
 def end_copies(agent: Agent, replica: Replica) -> None:
     """End kvmha's own copies from or to the devices. They can take hours, and the node would be fenced for them."""
-    host = agent.host
 
     def is_copy(pid: int) -> bool:
-        return COPY_MARK in host.cmdline(pid) and is_open_in(host, pid, replica)
+        return COPY_MARK in agent.host.cmdline(pid) and is_open_in(agent.host, pid, replica)
 
-    for pid in filter(is_copy, sorted(host.pids())):
+    for pid in filter(is_copy, sorted(agent.host.pids())):
         agent.report.log(f"{replica.resource}: ending kvmha's copy of a disk (pid {pid}) to demote", warning=True)
-        host.kill(pid, SIGKILL, still=functools.partial(is_copy, pid), wait=0.0)
+        agent.host.kill(pid, SIGKILL, still=functools.partial(is_copy, pid), wait=0.0)
 
 
 def find_descriptor(host: Host, replica: Replica) -> str:
@@ -64,7 +63,7 @@ def _mounts(host: Host, number: str) -> list[str]:
     """Return the mounts of a device; a mount holds it open without any process."""
     lines = [line.split() for line in _read_text(host, "/proc/1/mountinfo").splitlines()]
     # The third word is the device, the fifth the place (proc_pid_mountinfo(5)).
-    places = [words[4] for words in lines if len(words) > 4 and words[2] == number]
+    places = [fields[4] for fields in lines if len(fields) > 4 and fields[2] == number]
     return [f"the mount at {place}" for place in places]
 
 

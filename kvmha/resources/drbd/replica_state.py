@@ -1,4 +1,17 @@
-"""Gather a replica's state: DRBD's status, the names of the peers, and what is known about their data."""
+"""Gather a replica's state: DRBD's status, the names of the peers, and what is known about their data.
+
+Two files belong to a replica. The *account* (peer_data_store) outlasts a reboot; ReplicaState has it as ``known``. The
+*state file* below /run lasts for one life, from the resource's start to its stop; its keys and values are called
+``words`` here. Among them:
+
+    life                 identifies this life
+    peers, peer          the peers' names in the configuration
+    quorum               whether DRBD's own quorum is configured
+    suspended, fencing   since when the I/O is suspended, and whether it waits for a fencing
+    blind                since when drbdsetup has not answered
+    told                 the notice that the other nodes got last
+    score                the promotion score that was written last
+"""
 
 from __future__ import annotations
 
@@ -90,12 +103,11 @@ def read_replica(agent: Agent, resource: str, *, statistics: bool = False) -> Re
 
 def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> ReplicaState | None:
     """Return the replica's state, and record what is new; None if the resource is down. Raises CommandError."""
-    host = agent.host
     unnamed = read_replica(agent, resource)
     if unnamed is None:
         return None
-    stored_values = state_file.read(host, STATE_FILE, resource)
-    why_no_state = "" if stored_values else _find_state_error(host, resource)
+    stored_values = state_file.read(agent.host, STATE_FILE, resource)
+    why_no_state = "" if stored_values else _find_state_error(agent.host, resource)
     if "life" not in stored_values or not (stored_values.get("peers") or stored_values.get("peer")):
         stored_values = gather_words(agent, resource, stored_values)
     if agent.env.is_plain_clone:
@@ -104,7 +116,7 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
             update_words(agent, resource, settings)
     named = with_peer_names(unnamed, stored_values)
     replica, mismatched = _without_mismatches(agent, named)
-    previous, why_unread = peer_data_store.try_to_read(host, resource)
+    previous, why_unread = peer_data_store.try_to_read(agent.host, resource)
     nodes = None
     is_anyone_away = not all(peer.agrees or peer.is_client for peer in replica.peers)
     if (asks_cluster and is_anyone_away) or peer_data.needs_cluster_view(previous, replica):
@@ -126,7 +138,7 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
             # Not recorded: the next call asks again.
             trouble = f"cannot tell whether it was written without its peers: {error}"
     account = peer_data.update_knowledge(
-        previous, replica, life=life, now=host.wall_clock(), nodes=nodes, went_on=went_on
+        previous, replica, life=life, now=agent.host.wall_clock(), nodes=nodes, went_on=went_on
     )
     if why_unread and is_anyone_away:
         # The file may say who has written alone, so it stays. It misses this time, as it does one without power.
@@ -215,19 +227,19 @@ def update_words(agent: Agent, resource: str, changes: dict[str, str]) -> None:
         agent.host.unlock(lock)
 
 
-def record_suspension(agent: Agent, replica: Replica, words: dict[str, str]) -> dict[str, str]:
+def record_suspension(agent: Agent, replica: Replica, stored_values: dict[str, str]) -> dict[str, str]:
     """Record since when the I/O is ``suspended``, and whether for a ``fencing``; return the state file's values."""
     # A suspension that outlasts the wait for a fencing has its own time.
-    is_new = not words.get("suspended") or (words.get("fencing") and not replica.waits_for_fencing)
-    since = str(int(agent.host.now())) if is_new else words["suspended"]
+    is_new = not stored_values.get("suspended") or (stored_values.get("fencing") and not replica.waits_for_fencing)
+    since = str(int(agent.host.now())) if is_new else stored_values["suspended"]
     changes = {
         "suspended": since if replica.suspended != "no" else "",
         "fencing": "yes" if replica.waits_for_fencing else "",
         "blind": "",
     }
-    if any(words.get(name, "") != value for name, value in changes.items()):
+    if any(stored_values.get(name, "") != value for name, value in changes.items()):
         update_words(agent, replica.resource, changes)
-    return {**words, **changes}
+    return {**stored_values, **changes}
 
 
 def take_lock(agent: Agent, resource: str, subject: str) -> int | None:
@@ -241,18 +253,18 @@ def take_lock(agent: Agent, resource: str, subject: str) -> int | None:
         return None
 
 
-def with_peer_names(replica: Replica, words: dict[str, str]) -> Replica:
+def with_peer_names(replica: Replica, stored_values: dict[str, str]) -> Replica:
     """Return the replica with the peers' names from the configuration, and with peers that the kernel does not know.
 
     DRBD 8.4 does not tell the peer's name. A peer that the kernel does not know, as it was never connected, may have
     data.
     """
-    name = words.get("peer", "")
+    name = stored_values.get("peer", "")
     peers = replica.peers
     if name and _is_nameless(replica):
         peers = tuple(peer.replace(name=name) for peer in peers)
     names = [peer.name for peer in peers]
-    expected = words.get("peers") or name or NOBODY
+    expected = stored_values.get("peers") or name or NOBODY
     missing = [peer_name for peer_name in expected.split() if peer_name not in (NOBODY, *names)]
     if missing == [NAMELESS] and names:
         missing = []
@@ -272,27 +284,27 @@ def make_life(agent: Agent) -> str:
     return f"{boot}/{agent.host.now():.3f}"
 
 
-def gather_words(agent: Agent, resource: str, words: dict[str, str]) -> dict[str, str]:
+def gather_words(agent: Agent, resource: str, values: dict[str, str]) -> dict[str, str]:
     """Return the state file's values with the peers' names and the quorum setting added, and write them."""
     from kvmha.tools.drbd import configuration
 
-    stored_values = words
-    words = {"instance": agent.env.instance, "life": make_life(agent), **words}
+    stored_values = values
+    values = {"instance": agent.env.instance, "life": make_life(agent), **values}
     try:
         drbd_configuration = configuration.read(
             agent.host, resource, agent.param("drbdconf"), timeout=min(configuration.LIMIT, agent.time_left() / 2 + 0.1)
         )
         peers = drbd_configuration.peers_of(own_node_name(agent))
-        words.update(peer_words(peers))
+        values.update(peer_words(peers))
     except CommandError:
         # Start reports a configuration that cannot be read; until then the peer stays without a name.
-        words.setdefault("peers", NAMELESS)
+        values.setdefault("peers", NAMELESS)
     try:
-        words["quorum"] = "yes" if drbd.requires_quorum(_show_configuration(agent, resource)) else "no"
+        values["quorum"] = "yes" if drbd.requires_quorum(_show_configuration(agent, resource)) else "no"
     except CommandError:
-        words.setdefault("quorum", "no")
-    update_words(agent, resource, {name: value for name, value in words.items() if value != stored_values.get(name)})
-    return words
+        values.setdefault("quorum", "no")
+    update_words(agent, resource, {name: value for name, value in values.items() if value != stored_values.get(name)})
+    return values
 
 
 def peer_words(peers: tuple[str, ...]) -> dict[str, str]:

@@ -66,17 +66,17 @@ def is_kept_apart(host: Host, resource: str) -> bool:
     return bool(set(split_peers(host, resource)) - set(split_peers_of_drbd(host, resource)))
 
 
-def add_to_mark(host: Host, resource: str, word: str) -> None:
+def add_to_mark(host: Host, resource: str, entry: str) -> None:
     """Add a peer to the mark, by its name or with KEPT_APART before it. Raises OSError."""
-    _write_mark(host, resource, tuple(dict.fromkeys((*_read_mark(host, resource), word))))
+    _write_mark(host, resource, tuple(dict.fromkeys((*_read_mark(host, resource), entry))))
 
 
 def _read_mark(host: Host, resource: str) -> tuple[str, ...]:
     return tuple(lasting_file.read(host, mark_path(resource)).split())
 
 
-def _peer_name(word: str) -> str:
-    return word[len(KEPT_APART) :] if word.startswith(KEPT_APART) else word
+def _peer_name(entry: str) -> str:
+    return entry[len(KEPT_APART) :] if entry.startswith(KEPT_APART) else entry
 
 
 def clear_met_peers(agent: Agent, replica: Replica) -> tuple[str, ...]:

@@ -122,10 +122,10 @@ def loaded_version(agent: Agent) -> tuple[int, int, int] | None:
     """Return the version of the loaded module, or None."""
     try:
         # The first line is "version: 8.4.11 (api:1/proto:86-101)", the same in DRBD 9.
-        words = agent.host.read(drbd.LOADED).split()
+        fields = agent.host.read(drbd.LOADED).split()
     except OSError:
         return None
-    return parse_version(words[1]) if len(words) > 1 else None
+    return parse_version(fields[1]) if len(fields) > 1 else None
 
 
 def parse_version(text: str) -> tuple[int, int, int] | None:

@@ -1,5 +1,16 @@
 """ocf:kvmha:FloatingIP, an address that moves with a service.
 
+On one node the address is in one of these states, which the monitor reports:
+
+    absent     no link has it                                              7
+    usable     it is on its link, once                                     0, or 190 with a remark
+    cut off    its link or gateway is lost                                 190 for link_grace, then as the parameter
+                                                                           on_link_down or on_gateway_down says
+    wrong      it is on another link, is there twice, or is a duplicate    1
+
+``start`` looks for another owner, adds the address, waits while it is *tentative* (IPv6's duplicate address detection),
+and announces it. ``stop`` removes it from every link.
+
 Invariant: stop and monitor look for the address on every link and need neither a route nor a link's name; "not running"
 and a successful stop mean that the kernel has been asked and no link has the address. The address comes from the
 parameters, or, if the cluster has lost them, from the state file that was written before the address was added.

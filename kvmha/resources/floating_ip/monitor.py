@@ -207,8 +207,8 @@ def _announce(agent: FloatingIP, place: Address, record: dict[str, str]) -> None
         announce.announce_address(agent, place, count)
 
 
-def _exit_code_of(word: str) -> int:
-    return {"degraded": codes.DEGRADED, "running": codes.SUCCESS}.get(word, codes.ERR_GENERIC)
+def _exit_code_of(setting: str) -> int:
+    return {"degraded": codes.DEGRADED, "running": codes.SUCCESS}.get(setting, codes.ERR_GENERIC)
 
 
 def _parse_seconds(text: str) -> float | None:

@@ -1,5 +1,14 @@
 """ocf:kvmha:VirtualDomain, a KVM guest that libvirt runs.
 
+On one node a guest is in one of three states. Its QEMU process and its state file (started_domains) tell which:
+
+    absent    no process, and no start is pending       the monitor returns 7
+    starting  libvirt was asked, and has not answered   the monitor returns 1 while there is no process
+    present   it has a process                          policy.guest_state judges libvirt's state: 0, 190 or 1
+
+``start`` leads from absent over starting to present, and ``stop`` from any state to absent. In a live migration
+Pacemaker calls ``migrate_to`` on the source, ``migrate_from`` on the target, and then ``stop`` on the source.
+
 Invariant: "not running" and a successful stop need proof: no QEMU process with the guest's UUID in /proc, and, where
 libvirt answers, no active domain. The guest's identity comes from its definition, or, once it was started or seen
 running here, from the state file written then, so that a missing definition hides nothing. After a start that libvirt
@@ -103,7 +112,8 @@ class VirtualDomain(Agent):
         if started is not None and started.is_stale:
             # A person has resumed it.
             self.record_stale(guest, is_stale=False)
-        if (status.state, status.reason) == ("paused", "user"):
+        is_paused_by_user = status.state == "paused" and status.reason == "user"
+        if is_paused_by_user:
             from kvmha.resources.virtual_domain import site_departure
 
             if site_departure.is_under_way(self):
@@ -115,7 +125,7 @@ class VirtualDomain(Agent):
             code = None if wait is None else wait.monitor(status)
             if code is not None:
                 return code
-        if (status.state, status.reason) == ("paused", "user") and self.param("definition"):
+        if is_paused_by_user and self.param("definition"):
             from kvmha.resources.virtual_domain import disk_move
 
             code = disk_move.monitor_paused(self, guest)
@@ -250,7 +260,7 @@ class VirtualDomain(Agent):
             self.drbd_disks().end_migration()
         return code
 
-    # ------------------------------------------------------------- who and how
+    # ------------------------------------------------------------- identity and helpers
 
     @property
     def source(self) -> str:
@@ -340,7 +350,7 @@ class VirtualDomain(Agent):
 
         return Libvirt(self.host, self.param("hypervisor"), lambda: self.time_left(reserve))
 
-    # --------------------------------------------------------------- remembered
+    # --------------------------------------------------------------- state files
 
     def read_started(self) -> StartedDomain | None:
         """Return the guest that was started here from this definition, or None."""
@@ -382,7 +392,7 @@ class VirtualDomain(Agent):
     def forget_started(self) -> None:
         started_domains.forget(self.host, self.env.instance)
 
-    # ------------------------------------------------------------------ judging
+    # ------------------------------------------------------------------ exit codes
 
     def report_state(self, guest: GuestIdentity, state: GuestState) -> int:
         """Return the exit code for a state, and write the exit reason unless all is well."""

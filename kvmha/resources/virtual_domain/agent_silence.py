@@ -31,13 +31,12 @@ SILENCE_S = 30.0
 
 def judge_silence(agent: VirtualDomain, guest: GuestIdentity, pid: int, finding: Finding) -> Finding:
     """Return what follows from this monitor's finding about the guest agent, and from those before."""
-    host = agent.host
     instance = agent.env.instance
     now = agent.host.now()
-    stored = state_file.read(host, STATE_FILE, instance)
+    stored = state_file.read(agent.host, STATE_FILE, instance)
     if finding.code != codes.ERR_GENERIC:
         if stored:
-            state_file.discard(host, STATE_FILE, instance)
+            state_file.discard(agent.host, STATE_FILE, instance)
         return finding
     # The monitors may have rested meanwhile, as in maintenance or while the guest was paused.
     longest_gap_s = 2 * (agent.env.interval + (agent.env.timeout or SILENCE_S))
@@ -45,15 +44,15 @@ def judge_silence(agent: VirtualDomain, guest: GuestIdentity, pid: int, finding:
     run = stored if is_in_a_row else {"pid": str(pid), "since": f"{now:.1f}", "restarts": stored.get("restarts", "")}
     run["seen"] = f"{now:.1f}"
     remark = ""
-    if "outcome" not in run and now - float(run["since"]) >= SILENCE_S:
-        if fault := agent.find_shared_fault(guest):
-            run["since"] = run["seen"]
-            remark = f", but {fault}"
-        else:
-            _decide(agent, guest, run)
+    is_due = "outcome" not in run and now - float(run["since"]) >= SILENCE_S
+    if is_due and (fault := agent.find_shared_fault(guest)):
+        run["since"] = run["seen"]
+        remark = f", but {fault}"
+    elif is_due:
+        _decide(agent, guest, run)
     # A full /run is not the guest's fault.
     with contextlib.suppress(OSError):
-        state_file.write(host, STATE_FILE, instance, run)
+        state_file.write(agent.host, STATE_FILE, instance, run)
     if run.get("outcome") == FAILED:
         return finding
     remark = f", and {MOST_RESTARTS} restarts have not helped" if "outcome" in run else remark

@@ -56,12 +56,12 @@ class AwaitedGuests:
     def _is_answering(self, resource: cib.Resource, seconds: float) -> bool:
         """Ask a guest's service; without one its guest agent; without that, whether its processors run."""
         host = self._agent.host
-        seen = self._status.resource(resource.id)
-        if seen is None or not seen.nodes or seen.is_failed or seen.pending in ("Starting", "Stopping"):
+        status = self._status.resource(resource.id)
+        if status is None or not status.nodes or status.is_failed or status.pending in ("Starting", "Stopping"):
             return False
         env = self._agent.env.replace(instance=resource.id, params=dict(resource.params), timeout=seconds)
         other = type(self._agent)(env, host)
-        node = seen.nodes[0]
+        node = status.nodes[0]
         probes = [probe for probe in service_probes.list_probes(other) if is_address(probe) or host.exists(probe)]
         if probes:
             findings = (service_probes.run_probe(other, resource.id, probe, seconds) for probe in probes)

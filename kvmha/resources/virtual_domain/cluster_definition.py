@@ -38,26 +38,25 @@ def read_definition(agent: VirtualDomain) -> tuple[GuestIdentity, str, NodeCopy 
 
     Asks again while the configuration does not answer. Raises OcfError.
     """
-    host = agent.host
     name = agent.param("domain")
-    started_at = host.now()
+    started_at = agent.host.now()
     limit = agent.time_left() * WAIT_SHARE
     while True:
-        seconds = host.now() - started_at
+        seconds = agent.host.now() - started_at
         try:
             return _query_definition(agent, timeout=min(QUERY_LIMIT, max(limit - seconds, RETRY_INTERVAL)))
         except CommandMissing:
             raise
         except CommandError as error:
             agent.report.log(f"{name}: waiting for its definition: {error}", warning=True)
-        seconds = host.now() - started_at
+        seconds = agent.host.now() - started_at
         if seconds + RETRY_INTERVAL > limit:
             reason = (
                 f"the cluster's configuration does not answer, and {name} is started from nothing else; "
                 f"tried for {seconds:.0f} s"
             )
             raise OcfError(codes.ERR_GENERIC, reason)
-        host.sleep(RETRY_INTERVAL)
+        agent.host.sleep(RETRY_INTERVAL)
 
 
 def query_identity(agent: VirtualDomain) -> GuestIdentity | None:
@@ -126,9 +125,8 @@ def query_stored(agent: VirtualDomain, name: str, *, timeout: float) -> tuple[St
         refusal = OcfError(codes.ERR_INSTALLED, about(name, f"no definition in the cluster's configuration ({REMEDY})"))
     from kvmha.storage import definition_copies
 
-    host = agent.host
-    copy = host.call_with_timeout(
-        lambda: definition_copies.query(host, agent.env.node), what=definition_copies.PATH, timeout=timeout
+    copy = agent.host.call_with_timeout(
+        lambda: definition_copies.query(agent.host, agent.env.node), what=definition_copies.PATH, timeout=timeout
     )
     if name in copy.current:
         return copy.current[name], copy

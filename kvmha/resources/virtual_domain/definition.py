@@ -114,10 +114,10 @@ def read_file(agent: VirtualDomain) -> bytes:
 def read_known_guest(agent: VirtualDomain) -> GuestIdentity | None:
     """Return the guest that the file ``config`` defined when this node last read it; None if it never has."""
     try:
-        known = started_domains.parse(agent.host.read(f"{KNOWN_FOLDER}/{agent.env.instance}"))
+        recorded = started_domains.parse(agent.host.read(f"{KNOWN_FOLDER}/{agent.env.instance}"))
     except OSError:
         return None
-    return known.guest if known is not None and known.source == agent.source else None
+    return recorded.guest if recorded is not None and recorded.source == agent.source else None
 
 
 def record_known_guest(agent: VirtualDomain, guest: GuestIdentity) -> None:

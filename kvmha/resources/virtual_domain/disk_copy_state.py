@@ -80,12 +80,11 @@ def restore_before_start(agent: VirtualDomain) -> None:
 
     The cluster does so by itself when the constraint that holds the guest has run out (moves.hold).
     """
-    host = agent.host
     resource = agent.env.instance.partition(":")[0]
-    if not host.exists(_path(resource)):
+    if not agent.host.exists(_path(resource)):
         return
-    state = read(host, resource)
-    renamed = renamed_disks(host, state) if state is not None else ()
+    state = read(agent.host, resource)
+    renamed = renamed_disks(agent.host, state) if state is not None else ()
     if state is None or not renamed:
         return
     if _find_holding_node(agent, resource) != state.source:
@@ -95,7 +94,7 @@ def restore_before_start(agent: VirtualDomain) -> None:
         )
         raise OcfError(codes.ERR_GENERIC, reason)
     try:
-        restore_disk_names(host, state)
+        restore_disk_names(agent.host, state)
     except OSError as error:
         raise OcfError(
             codes.ERR_GENERIC,

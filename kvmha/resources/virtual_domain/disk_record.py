@@ -92,13 +92,12 @@ def _find_places(agent: VirtualDomain, xml: str) -> dict[str, str]:
 
 def _query_cluster(agent: VirtualDomain, key: str, places: dict[str, str]) -> tuple[dict[str, str], DiskRecord | None]:
     """Return the known places without those that the cluster mounts, and the record."""
-    host = agent.host
     limit = min(LIMIT_S, agent.time_left() / 4)
     if set(places.values()) - {"", SHARED}:
-        text = host.run("cibadmin", "--query", "--scope", "configuration", timeout=limit).out
+        text = agent.host.run("cibadmin", "--query", "--scope", "configuration", timeout=limit).out
         mounts = cluster_mounts.read(ElementTree.fromstring(text))
         places = mounts.leave_out(agent.env.instance.partition(":")[0], places)
-    text = crm_attribute.read_property(host, disk_places.property_name(key), timeout=limit)
+    text = crm_attribute.read_property(agent.host, disk_places.property_name(key), timeout=limit)
     return {path: place for path, place in places.items() if place}, disk_places.parse_record(text)
 
 

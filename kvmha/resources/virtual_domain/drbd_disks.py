@@ -108,13 +108,13 @@ class DrbdDisks:
         """
         from kvmha.tools import drbd
 
-        known = {*self._named, *held_mark.list_marked(self._host)}
+        resources = {*self._named, *held_mark.list_marked(self._host)}
         pids = qemu_process.find_processes(self._host, guest)
         replicas = drbd.replicas(self._host, timeout=min(limit, self._agent.time_left())) if pids else ()
         return [
             replica.resource
             for replica in replicas
-            if replica.resource in known and any(openers.is_open_in(self._host, pid, replica) for pid in pids)
+            if replica.resource in resources and any(openers.is_open_in(self._host, pid, replica) for pid in pids)
         ]
 
     def is_waiting_for_fencing(self, status_xml: str) -> bool:

@@ -45,19 +45,18 @@ class DryStart:
 
     def run(self) -> None:
         """Raise OcfError with the reason for which a start here would be refused. Raises LibvirtError."""
-        agent = self._agent
-        validation.check_node(agent, self._is_awaited)
+        validation.check_node(self._agent, self._is_awaited)
         definition = self._read_definition()
         if definition is None:
-            agent.report.warn(f"start not checked: no node that answers has {agent.source} now")
+            self._agent.report.warn(f"start not checked: no node that answers has {self._agent.source} now")
             return
         self._check_domain(definition)
         try:
             self._check_disks(definition.xml)
             for warning in self._find_warnings(definition):
-                agent.report.warn(warning)
+                self._agent.report.warn(warning)
         except DomainXmlError as error:
-            raise OcfError(codes.ERR_INSTALLED, f"{agent.source}: {error}") from None
+            raise OcfError(codes.ERR_INSTALLED, f"{self._agent.source}: {error}") from None
 
     def _resolve(self, path: str) -> str:
         """Return a path without symbolic links, and with a slash at its end."""
@@ -95,16 +94,15 @@ class DryStart:
         return self._is_awaited(disk.path) or find_drbd_minor(self._host, disk) is not None
 
     def _find_warnings(self, definition: Definition) -> Iterator[str]:
-        agent = self._agent
         if qemu_process.find_processes(self._host, definition.guest):
             return
         links = self._host.list_names("/sys/class/net")
         for name in parse_start_needs(definition.xml).links:
             if links and find_needed(name, links) not in links:
                 yield f"a start would fail now: no such bridge: {name}"
-        for path in disk_record.list_own_disks(agent, definition):
+        for path in disk_record.list_own_disks(self._agent, definition):
             yield f"disk {path} is not shared: no start here once the guest has been started on another node"
-        if agent.param("memory_check"):
+        if self._agent.param("memory_check"):
             for need in node_memory.gather_memory(self._host, parse_memory(definition.xml)):
-                if error := start_checks.memory_error(need, definition.guest.name, peer_check.own_name(agent)):
+                if error := start_checks.memory_error(need, definition.guest.name, peer_check.own_name(self._agent)):
                     yield f"a start would be refused now: {error} (memory_check=false allows it)"

@@ -96,7 +96,8 @@ def copy_running(agent: VirtualDomain) -> None:
         firmware = _firmware(agent, guest.uuid, files, agent.time_left)
         try:
             lacking = firmware.copy_own(is_trusted=is_trusted)
-            state["copied"], state["lacking"] = stamp, " ".join(sorted(lacking))
+            state["copied"] = stamp
+            state["lacking"] = " ".join(sorted(lacking))
             _log_lacking(agent, firmware, lacking, before.get("lacking", ""))
         except (CommandError, OSError) as error:
             lacking = {}
@@ -142,8 +143,8 @@ def _firmware(
     )
 
 
-def _log_lacking(agent: VirtualDomain, firmware: GuestFirmware, lacking: Mapping[str, str], known: str) -> None:
-    """Log each node that lacks the newest copy, unless it is known to."""
+def _log_lacking(agent: VirtualDomain, firmware: GuestFirmware, lacking: Mapping[str, str], logged_nodes: str) -> None:
+    """Log each node that lacks the newest copy, unless it was logged before."""
     for node, reason in lacking.items():
-        if node not in known.split():
+        if node not in logged_nodes.split():
             agent.report.log(f"{_resource(agent)}: its {firmware.what}: not copied to {node}: {reason}", warning=True)

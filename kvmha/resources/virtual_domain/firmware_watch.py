@@ -27,12 +27,11 @@ RETRY_S = 60.0
 
 def start_due_copy(agent: VirtualDomain) -> str:
     """Start a copy if one is due; return why the last one failed on this node, or nothing."""
-    host = agent.host
     instance = agent.env.instance
-    state = state_file.read(host, STATE_FILE, instance)
-    stamp = read_stamp(host, paths_of(state).values())
-    if stamp != state.get("stamp", "") or host.now() >= float(state.get("due", "0")):
-        _start_copy(agent, {**state, "stamp": stamp, "due": f"{host.now() + RETRY_S:.0f}"})
+    state = state_file.read(agent.host, STATE_FILE, instance)
+    stamp = read_stamp(agent.host, paths_of(state).values())
+    if stamp != state.get("stamp", "") or agent.host.now() >= float(state.get("due", "0")):
+        _start_copy(agent, {**state, "stamp": stamp, "due": f"{agent.host.now() + RETRY_S:.0f}"})
     return state.get("error", "")
 
 

@@ -101,10 +101,10 @@ def _order_stop(agent: VirtualDomain) -> str:
     host = agent.host
     name = agent.env.instance
     status = crm_mon.query_again(host, timeout=agent.time_left() / 4)
-    seen = status.resource(name)
+    resource = status.resource(name)
     if not status.is_quorate:
         return "no quorum"
-    if seen is None or not (seen.is_managed or seen.is_blocked):
+    if resource is None or not (resource.is_managed or resource.is_blocked):
         # Somebody works on it by hand, and may start it again.
         return "it is not managed"
     limit = agent.time_left(1.0)

@@ -125,9 +125,9 @@ def _may_be_ours(agent: VirtualDomain, guest: GuestIdentity) -> bool:
     records = [started_domains.read(host, agent.env.instance), *started_domains.read_others(host, agent.env.instance)]
     if any(record is not None and qemu_process.is_same_guest(record.guest, guest) for record in records):
         return True
-    known = definition.read_known_guest(agent)
-    if known is not None:
-        return known.name == guest.name
+    recorded = definition.read_known_guest(agent)
+    if recorded is not None:
+        return recorded.name == guest.name
     if not agent.is_definition_absent:
         return True
     names = (agent.env.instance.partition(":")[0], _file_name(agent).rpartition(".")[0])

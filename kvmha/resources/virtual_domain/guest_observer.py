@@ -114,8 +114,8 @@ def query_services(host: Host, probes: tuple[str, ...], timeout: float = PROBE_L
 def _find_addresses(host: Host, captures: Sequence[tuple[str, FrameCapture]]) -> dict[str, str]:
     """Return the IPv4 addresses that a guest has or sends from, each with the MAC address of its card."""
     macs = {mac for mac, _ in captures}
-    known = {entry.address: entry.mac.hex(":") for entry in rtnetlink.neighbours()}
-    addresses = {address: mac for address, mac in known.items() if mac in macs}
+    macs_by_address = {entry.address: entry.mac.hex(":") for entry in rtnetlink.neighbours()}
+    addresses = {address: mac for address, mac in macs_by_address.items() if mac in macs}
     for mac, capture in captures:
         # A card whose address is known needs no waiting.
         until = host.now() + (0.0 if mac in addresses.values() else LISTEN_S / len(captures))

@@ -239,7 +239,6 @@ class IoErrorMonitor:
     # -------------------------------------------------------------- other errors
 
     def _judge_other_error(self, disks: list[WrittenDisk]) -> int:
-        host = self._host
         instance = self._agent.env.instance
         pid = str(self._state.pid)
         may_resume = self._mode == guest_state.RESUME
@@ -252,9 +251,9 @@ class IoErrorMonitor:
         if self._is_held:
             if self._try_resume():
                 return self._report_resumed("the fault of its storage is over")
-        elif may_resume and state_file.read(host, guest_state.RESUMED_FILE, instance).get("pid") != pid:
+        elif may_resume and state_file.read(self._host, guest_state.RESUMED_FILE, instance).get("pid") != pid:
             # Written first: if this process is killed now, the guest is not resumed twice.
-            state_file.write(host, guest_state.RESUMED_FILE, instance, {"pid": pid})
+            state_file.write(self._host, guest_state.RESUMED_FILE, instance, {"pid": pid})
             if not self._libvirt.resume_after_io_error(self._guest):
                 return self._agent.monitor_by_libvirt(self._guest)
             return self._report_resumed("its storage can be read")
@@ -264,14 +263,12 @@ class IoErrorMonitor:
 
     def _wait_for_storage(self, disks: list[WrittenDisk], *, is_patient: bool) -> str:
         """Return a path that cannot be read and why, or nothing; ``is_patient``: when the time is up."""
-        agent = self._agent
-        host = self._host
-        reserve = min(RESUME_RESERVE_S, agent.time_left() * RESUME_SHARE)
+        reserve = min(RESUME_RESERVE_S, self._agent.time_left() * RESUME_SHARE)
         for image in (each.disk.image for each in disks if each.disk.path):
             while error := disk_probe.try_read(
-                host, image, agent.time_left(reserve) if is_patient else self._answer_s()
+                self._host, image, self._agent.time_left(reserve) if is_patient else self._answer_s()
             ):
-                if not is_patient or agent.time_left(reserve) < RETRY_S:
+                if not is_patient or self._agent.time_left(reserve) < RETRY_S:
                     return f"{image.path} {error}"
-                host.sleep(RETRY_S)
+                self._host.sleep(RETRY_S)
         return ""

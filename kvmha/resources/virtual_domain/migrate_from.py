@@ -78,9 +78,9 @@ def _find_arrived_guest(agent: VirtualDomain) -> GuestIdentity:
 def _has_arrived(host: Host, guest: GuestIdentity) -> bool:
     """Tell whether a guest came here by a migration, or is arriving."""
     status = qemu_process.read_status(host, guest)
-    return status is not None and (
-        is_waiting_for_memory(status) or (status.state, status.reason) == ("running", "migrated")
-    )
+    if status is None:
+        return False
+    return is_waiting_for_memory(status) or (status.state == "running" and status.reason == "migrated")
 
 
 def _wait_until_running(agent: VirtualDomain, guest: GuestIdentity) -> GuestState:

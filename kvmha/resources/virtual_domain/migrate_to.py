@@ -1,5 +1,19 @@
 """migrate_to: migrate a guest to another node, or leave it where it was for a stated reason.
 
+A migration has three steps. First the memory is copied while the guest runs here. In the *hand-over* libvirt pauses it
+here, and tells the target to run it. At last libvirt ends its process here. After a failure, ``_recover`` finds the
+guest's state here, asks what the target has (TargetState), and acts by this table until a cell decides or time is up:
+
+                         on the target
+    here                 ABSENT            RUNNING            FENCED          ENDED
+    no process           runs nowhere      it has arrived     runs nowhere    -
+    never paused         runs on here      runs on here       runs on here    -
+    paused               resume it here    remove it here     stays paused    stays paused
+    held                 resume it here    stays paused       stays paused    stays paused
+
+*Held* is a guest that libvirt has resumed here after the hand-over, and that this process has paused again. INCOMING
+and UNKNOWN decide nothing, except that a guest which was never paused runs on.
+
 Invariant: migrate_to succeeds only if the guest runs on the target and has no process here. After a failed migration
 the guest runs here only if it was never paused for the hand-over, or if the target's libvirt reported later that it has
 no copy and never ran one, and the target was not fenced: otherwise it may have run there, and written to its disks what
@@ -358,14 +372,11 @@ class GuestMigration:
                 return self._runs_on_here()
             # libvirt removes the copy by itself within moments; if it stays, or the target does not answer, that is
             # reported.
-            self._copy_removal_deadline = self._copy_removal_deadline or self.host.now() + min(
-                COPY_REMOVAL_LIMIT, self.agent.time_left() * 0.7
-            )
-            return (
-                self._runs_on_here(f"; {self.target} {target_has}")
-                if self.host.now() >= self._copy_removal_deadline
-                else None
-            )
+            if not self._copy_removal_deadline:
+                self._copy_removal_deadline = self.host.now() + min(COPY_REMOVAL_LIMIT, self.agent.time_left() * 0.7)
+            if self.host.now() < self._copy_removal_deadline:
+                return None
+            return self._runs_on_here(f"; {self.target} {target_has}")
         # It was paused for the hand-over, so the target may have been told to run it, and libvirt resumed it here.
         self.agent.record_stale(self.guest, is_stale=True)
         self.libvirt.suspend(self.guest)
@@ -381,11 +392,9 @@ class GuestMigration:
             return self._runs_on_here()
         if target_has in (FENCED, ENDED):
             return self._stays_paused_here()
-        return (
-            f"failed, and the guest was paused here because {self.target} runs it too"
-            if target_has == RUNNING
-            else None
-        )
+        if target_has == RUNNING:
+            return f"failed, and the guest was paused here because {self.target} runs it too"
+        return None
 
     def _runs_on_here(self, remark: str = "") -> str:
         return f"{'was aborted' if self._was_aborted else 'failed'}, and the guest runs on here{remark}"

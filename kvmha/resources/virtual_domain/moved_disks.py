@@ -131,7 +131,6 @@ def _write(
     agent: VirtualDomain, guest: GuestIdentity, stored: StoredDefinition, moved: list[str], copy: NodeCopy | None
 ) -> None:
     """Write the new places of these disks. Raises CommandError, DefinitionsError."""
-    host = agent.host
     # Not the definition for a restart, which may be that of a persistent domain.
     running = agent.libvirt().live_definition(guest)
     if not running:
@@ -142,13 +141,13 @@ def _write(
     changed = stored.replace(
         xml=disk_sources.move_disks(stored.xml, running, moved),
         revision=stored.revision + 1,
-        changed_at=host.wall_clock(),
+        changed_at=agent.host.wall_clock(),
         changed_by=f"{guest_definitions.AGENT} {agent.env.action}",
         changed_on=agent.env.node,
     )
     timeout = agent.time_left() * SHARE
     if copy is None:
-        cib_definitions.replace(host, guest.name, stored, changed, timeout=timeout)
+        cib_definitions.replace(agent.host, guest.name, stored, changed, timeout=timeout)
     else:
         # That outdates the copies of all nodes.
-        cib_definitions.replace(host, guest.name, None, changed, timeout=timeout, lost_records=copy.lost_records)
+        cib_definitions.replace(agent.host, guest.name, None, changed, timeout=timeout, lost_records=copy.lost_records)

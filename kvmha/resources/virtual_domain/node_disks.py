@@ -45,17 +45,16 @@ KINDS = {"file": "file", "block": "block device", "dir": "folder"}
 
 def gather_disks(agent: VirtualDomain, needs: tuple[Disk, ...]) -> list[DiskCheck]:
     """Return the state of each disk. A DRBD device is opened only if it is promoted here: opening may promote it."""
-    host = agent.host
     local_needs = [need for need in needs if need.path and need.image.kind in KINDS and not need.is_optional]
     # The start itself makes this one, after all checks.
     overlay_path = qemu_img.overlay_path(agent.param("config")) if agent.param("backingfile") else ""
     local_needs = [need for need in local_needs if need.path != overlay_path]
-    disks = _for_each_disk(agent, local_needs, partial(_find_disk, host))
+    disks = _for_each_disk(agent, local_needs, partial(_find_disk, agent.host))
     if any(disk.minor >= 0 and not disk.error for disk in disks):
         # The kernel of this node answers at once, unless the node is busy: a start that fails bans the guest from it.
-        disks = _with_drbd_roles(host, disks, limit=max(drbd.TIMEOUT, agent.time_left() / 4))
+        disks = _with_drbd_roles(agent.host, disks, limit=max(drbd.TIMEOUT, agent.time_left() / 4))
     usable_needs = [need for need, disk in zip(local_needs, disks) if start_checks.disk_error(disk) is None]
-    opened = {disk.path: disk.error for disk in _for_each_disk(agent, usable_needs, partial(_try_open, host))}
+    opened = {disk.path: disk.error for disk in _for_each_disk(agent, usable_needs, partial(_try_open, agent.host))}
     overlays = _newer_overlays(agent, usable_needs)
     return [
         disk.replace(error=opened.get(disk.path, disk.error), overlay=overlays.get(disk.path, "")) for disk in disks
@@ -89,16 +88,15 @@ def _for_each_disk(agent: VirtualDomain, needs: list[Disk], act: Callable[[Disk]
 
 def _has_server(agent: VirtualDomain, need: Disk, limit: float) -> bool:
     """Tell whether a disk is a file of a server that answers."""
-    host = agent.host
 
     def query() -> bool:
-        mount = mountinfo.resolve_path(host, need.path, mountinfo.read(host))[1]
+        mount = mountinfo.resolve_path(agent.host, need.path, mountinfo.read(agent.host))[1]
         if mount is not None and mount.may_hang:
-            host.query_file_system(mount.point)
+            agent.host.query_file_system(mount.point)
         return mount is not None and mount.may_hang
 
     try:
-        return host.call_with_timeout(query, what=need.path, timeout=limit)
+        return agent.host.call_with_timeout(query, what=need.path, timeout=limit)
     except (CommandTimeout, OSError):
         return False
 

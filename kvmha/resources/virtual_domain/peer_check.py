@@ -184,10 +184,9 @@ def _resource_name(agent: VirtualDomain) -> str:
 
 
 def _is_active(agent: VirtualDomain, guest: GuestIdentity, node: str, limit: float) -> bool:
-    host = agent.host
-    deadline = host.now() + limit
+    deadline = agent.host.now() + limit
     uri = migration_parameters.peer_uri(agent, node)
-    peer = libvirt.Libvirt(host, uri, lambda: max(deadline - host.now(), 0.0))
+    peer = libvirt.Libvirt(agent.host, uri, lambda: max(deadline - agent.host.now(), 0.0))
     domain = peer.domain(guest)
     return _has_namesake_on_disk(agent, guest, peer) if domain is None else domain.is_active
 

@@ -196,16 +196,15 @@ class ServiceCheck:
         """Record whether the guest is restarted; if not, send an alert."""
         from kvmha.resources.virtual_domain import guest_alert, restart_count
 
-        agent = self._agent
         most = service_check.MOST_RESTARTS
         own_note = self._run.get("restarts", "")
         began = float(self._run["began"])
-        count = restart_count.read(agent, service_check.RESTARTS_ATTRIBUTE, own_note, failed_at=began)
+        count = restart_count.read(self._agent, service_check.RESTARTS_ATTRIBUTE, own_note, failed_at=began)
         self._run["outcome"] = FAILED if count < most else GIVEN_UP
         self._note_restarts(min(count + 1, most))
         if self._run["outcome"] == GIVEN_UP:
             sentence = f"its service fails after {most} restarts, and the guest is not restarted again: {detail}"
-            guest_alert.send(agent, "service-down", f"{self._guest.label}: {sentence}")
+            guest_alert.send(self._agent, "service-down", f"{self._guest.label}: {sentence}")
 
     def _note_restarts(self, count: int) -> None:
         from kvmha.resources.virtual_domain import restart_count

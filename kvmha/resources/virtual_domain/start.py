@@ -112,11 +112,11 @@ class GuestStart:
         try:
             self._launch(definition)
         except LibvirtError as error:
-            self._blame_devices(definition, error)
+            self._refuse_missing_devices(definition, error)
             raise
         return self._record_start(guest)
 
-    def _blame_devices(self, definition: Definition, error: LibvirtError) -> None:
+    def _refuse_missing_devices(self, definition: Definition, error: LibvirtError) -> None:
         """Raise OcfError if libvirt has refused a start, and this node lacks devices that the guest needs."""
         if "hostdev" in definition.xml and not isinstance(error, LibvirtUnreachable):
             from kvmha.resources.virtual_domain import host_devices
@@ -160,19 +160,19 @@ class GuestStart:
 
     def _adopt_running(self, guest: GuestIdentity) -> int:
         """Return the exit code for a guest that has a process, once it is no longer starting or arriving."""
-        agent = self.agent
         self._refuse_dying(guest)
         status = qemu_process.read_status(self.host, guest)
         while status is not None and (status.state, status.reason) in UNFINISHED:
-            if agent.time_left() < POLL:
+            if self.agent.time_left() < POLL:
                 raise OcfError(codes.ERR_GENERIC, f"{guest.label} is still {UNFINISHED[status.state, status.reason]}")
             self.host.sleep(POLL)
             status = qemu_process.read_status(self.host, guest)
-        started = agent.read_started()
-        digest, disks = (started.digest, started.disks) if started is not None else ("", "")
-        if started is None or not started.is_stale:
-            agent.record_started(guest, digest=digest, disks=disks)
-        code = agent.monitor()
+        started = self.agent.read_started()
+        if started is None:
+            self.agent.record_started(guest)
+        elif not started.is_stale:
+            self.agent.record_started(guest, digest=started.digest, disks=started.disks)
+        code = self.agent.monitor()
         if code == codes.NOT_RUNNING:
             raise OcfError(codes.ERR_GENERIC, f"{guest.label}: ended during its start")
         return codes.SUCCESS if code == codes.DEGRADED else code
@@ -216,15 +216,16 @@ class GuestStart:
         overlay.make_overlay(agent)
         drive = boot_order.read_boot_once(definition.xml) if agent.param("definition") else ""
         xml = boot_order.with_boot_once(definition.xml, "") if drive else definition.xml
-        xml, wait = start_definition.complete(agent, xml), self._plan_wait(guest)
-        how = {"is_paused": True} if wait is not None or drive else {}
+        xml = start_definition.complete(agent, xml)
+        wait = self._plan_wait(guest)
+        options = {"is_paused": True} if wait is not None or drive else {}
         if definition.is_persistent and xml == definition.xml:
-            self._start_when_unlocked(definition, lambda: self.libvirt.start(guest, **how))
+            self._start_when_unlocked(definition, lambda: self.libvirt.start(guest, **options))
         else:
             if definition.is_persistent:
                 # It runs with this definition once, and keeps its own. The one that was checked lacks its passwords.
                 xml = start_definition.complete(agent, self.libvirt.restart_definition(guest) or definition.xml)
-            self._start_when_unlocked(definition, lambda: self.libvirt.create(xml, **how))
+            self._start_when_unlocked(definition, lambda: self.libvirt.create(xml, **options))
         if drive:
             from kvmha.resources.virtual_domain import boot_once
 
@@ -260,10 +261,9 @@ class GuestStart:
 
         Raises LibvirtError; the guest's state file is then removed if the guest certainly does not run here.
         """
-        agent = self.agent
-        was_starting = agent.is_start_pending()
+        was_starting = self.agent.is_start_pending()
         # Written first: if this process is killed now, the next stop knows which guest to look for.
-        agent.record_started(guest, is_starting=True)
+        self.agent.record_started(guest, is_starting=True)
         while True:
             try:
                 start()
@@ -278,7 +278,7 @@ class GuestStart:
                 may_retry = isinstance(error, LibvirtUnreachable) and not isinstance(error, LibvirtMissing)
                 if not may_retry or self.host.now() + RETRY_INTERVAL > self.retry.deadline():
                     if not was_starting:
-                        agent.forget_started()
+                        self.agent.forget_started()
                     raise
             self.host.sleep(RETRY_INTERVAL)
 

@@ -68,18 +68,17 @@ def _avoid_native_io(agent: VirtualDomain, xml: str) -> str:
 
 def _prepare(agent: VirtualDomain, written: WrittenDisk) -> tuple[Chain | None, bool]:
     """Return the images below a disk, and whether it was given to QEMU's user with all of them."""
-    host = agent.host
     disk = written.disk
     chain = _read_chain(agent, written.disk)
     if not written.is_on_server or disk.names_owner or agent.param("hypervisor") != "qemu:///system":
         return chain, False
-    user = guest_user.find_guest_user(host)
-    if not user.uid or qemu_conf.read(host).get("dynamic_ownership") == "0":
+    user = guest_user.find_guest_user(agent.host)
+    if not user.uid or qemu_conf.read(agent.host).get("dynamic_ownership") == "0":
         return chain, False
     try:
         for path in (disk.path, *(path for path, _format in chain or ())):
-            if host.mode_and_owner(path)[1] != user.uid:
-                host.set_owner(path, user.uid, user.gid)
+            if agent.host.mode_and_owner(path)[1] != user.uid:
+                agent.host.set_owner(path, user.uid, user.gid)
     except PermissionError:
         # With root_squash libvirt cannot change an owner either.
         return chain, False

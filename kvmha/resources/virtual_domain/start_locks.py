@@ -51,7 +51,7 @@ class LockWait:
         """
         agent = self._agent
         name = self._definition.guest.name
-        if not any(words in str(error) for words in LOCKED) and not self._is_tpm_locked():
+        if not any(sign in str(error) for sign in LOCKED) and not self._is_tpm_locked():
             return False
         if not self._lock_s:
             from kvmha.firmware.paths import parse_paths

@@ -87,18 +87,17 @@ class StartWait:
 
     def monitor(self, status: GuestState) -> int | None:
         """Return the exit code for a guest that was seen paused; None if the pause is somebody else's."""
-        agent = self._agent
-        if self._read() and not agent.env.is_probe:
+        if self._read() and not self._agent.env.is_probe:
             try:
                 is_new = self._start_watcher()
-                if agent.env.action == "monitor" and (is_new or self._is_overdue()):
+                if self._agent.env.action == "monitor" and (is_new or self._is_overdue()):
                     self.check()
             except (CommandError, UserError, OSError) as error:
-                return agent.degraded(f"{self._guest.label} still waits for other guests: {error}")
+                return self._agent.degraded(f"{self._guest.label} still waits for other guests: {error}")
         if self._read().get("pid") == str(status.pid):
             return codes.SUCCESS
         # It may have been resumed since it was seen.
-        return None if qemu_process.read_status(self._host, self._guest) == status else agent.monitor()
+        return None if qemu_process.read_status(self._host, self._guest) == status else self._agent.monitor()
 
     def check(self) -> bool:
         """Resume the guest if all answer or time is up; tell whether it waits on. Raises CommandError, UserError."""

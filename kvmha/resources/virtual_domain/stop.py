@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     T = TypeVar("T")
 
 RESERVE = 20.0
-"""Seconds kept for the steps without the guest's consent. libvirt alone waits 10 s between SIGTERM and SIGKILL."""
+"""Seconds kept for the steps by force. libvirt alone waits 10 s between SIGTERM and SIGKILL."""
 
 AWAY_LIMIT = 15.0
 """Seconds in which a libvirt that restarts should be back; then the guest is stopped without it."""
@@ -116,7 +116,8 @@ class GuestStop:
         self._retry = LibvirtRetry(self.host, self._away_deadline, final=LibvirtSilent, wait=self._has_process_after)
         self._first_limit = min(CALL_LIMIT, agent.time_left() * 0.25)
         self._settled_at = self.host.now() + min(SETTLE_LIMIT, agent.time_left() * 0.3)
-        self._skips_libvirt = self._is_libvirt_away = False
+        self._skips_libvirt = False
+        self._is_libvirt_away = False
         self._has_saved = False
         self._process_handles: dict[int, int] = {}
 
@@ -129,7 +130,7 @@ class GuestStop:
         # libvirt forgets a QEMU that outlasts its destroy.
         status_xml = qemu_process.read_status_xml(self.host, self.guest)
         try:
-            self._end_with_consent()
+            self._stop_gracefully()
         except LibvirtUnusable as error:
             self._warn(f"going on without libvirt: {error}")
             # A saved state that does not fit the disks any more has to be removed all the same.
@@ -171,7 +172,7 @@ class GuestStop:
 
     # ------------------------------------------------------------- save, shut down
 
-    def _end_with_consent(self) -> None:
+    def _stop_gracefully(self) -> None:
         """Save what has to be saved, and let the guest shut itself down. Raises LibvirtUnusable."""
         domain = self._call(lambda: self.shutdown_libvirt.domain(self.guest, limit=self._first_limit))
         if not self._pids() or domain is None:
@@ -317,7 +318,7 @@ class GuestStop:
     # --------------------------------------------------------------------- force
 
     def _power_off(self) -> None:
-        """End the guest without its consent: through libvirt, and if that fails by signals to its QEMU process."""
+        """End the guest by force: through libvirt, and if that fails by signals to its QEMU process."""
         for pid in self._pids():
             if self._is_stopped(pid):
                 # A stopped process gets SIGTERM when it continues, before it does anything else.

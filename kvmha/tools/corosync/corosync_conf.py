@@ -160,7 +160,8 @@ def replace_totem(text: str, values: Mapping[str, str | None]) -> str:
     start = next((section.line for section in parse(text).sections if section.name == "totem"), 0)
     lines = text.splitlines()
     if not start:
-        lines, start = [*lines, "totem {", "}"], len(lines) + 1
+        start = len(lines) + 1
+        lines = [*lines, "totem {", "}"]
     return _replace_keys(lines, start, values, "    ")
 
 

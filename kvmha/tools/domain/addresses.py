@@ -154,7 +154,8 @@ def inherit(xml: str, donor: str) -> str:
 
     for device, element in zip(domain.findall("devices/*"), text.list_devices()):
         if device in pairs and device.tag in ADDRESSED and find_address(device) is None:
-            address, children = take_address(pairs[device]), text.children(element)
+            address = take_address(pairs[device])
+            children = text.children(element)
             if address and device.find("address") is not None:
                 text.replace(next(child for child in children if child.path[-1] == "address"), address)
             elif address:

@@ -131,7 +131,9 @@ def _with_mark(xml: str, uri: str, tag: str, attribute: str, value: str) -> str:
         text.insert_after(text.find("name")[0], f"<metadata>{mark}</metadata>")
     for metadata in text.find("metadata")[:1]:
         old = [each for each in text.children(metadata) if uri in each.attributes.values()]
-        for element in [metadata] if not value and old == text.children(metadata) else old:
+        is_emptied = not value and old == text.children(metadata)
+        removed = [metadata] if is_emptied else old
+        for element in removed:
             text.remove(element)
         if value:
             text.insert_into(metadata, mark)

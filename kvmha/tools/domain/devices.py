@@ -169,9 +169,8 @@ def _host_devices(domain: Element) -> Iterator[GuestDevice]:
     for device in domain.findall("devices/hostdev"):
         kind = device.get("type", "")
         address = device.find("source/address")
-        address_parts = [
-            value for key, value in (address.attrib.items() if address is not None else ()) if key != "type"
-        ]
+        attributes = address.attrib if address is not None else {}
+        address_parts = [value for key, value in attributes.items() if key != "type"]
         name = " ".join([kind or "host device", ":".join(address_parts)]).strip()
         if device.find("teaming[@type='transient']") is not None:
             yield GuestDevice(kind="host-pci-failover", name=name)

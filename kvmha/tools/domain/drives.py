@@ -34,6 +34,8 @@ class Drive(Record):
 
 def list_drives(xml: str) -> tuple[Drive, ...]:
     """Return the CD drives of a definition, in its order; none of an empty text."""
+    if not xml:
+        return ()
     return tuple(
         Drive(
             target=read_disk(disk).target,
@@ -41,7 +43,7 @@ def list_drives(xml: str) -> tuple[Drive, ...]:
             source=read_disk(disk).image.label,
             is_open=find_attribute(disk, "target", "tray") == "open",
         )
-        for disk in (parse_tree(xml).findall("devices/disk[@device='cdrom']") if xml else ())
+        for disk in parse_tree(xml).findall("devices/disk[@device='cdrom']")
     )
 
 

@@ -77,7 +77,8 @@ def other_claims(xml: str, *, is_running: bool = False) -> Iterator[Claim]:
 def _on_node(domain: Element, is_running: bool) -> Iterator[str]:
     for display in domain.findall("devices/graphics"):
         is_fixed = is_running or display.get("autoport") != "yes"
-        for name in ("port", "tlsPort", "websocket") if is_fixed else ("websocket",):
+        fixed_ports = ("port", "tlsPort", "websocket") if is_fixed else ("websocket",)
+        for name in fixed_ports:
             if display.get(name, "").isdecimal() and int(display.get(name, "")):
                 yield f"port {int(display.get(name, ''))}"
     for path, attribute, noun in ON_NODE_PATHS:

@@ -64,8 +64,9 @@ def _add_firmware(domain: Element, machine: Machine) -> None:
 
 def _add_processor(domain: Element, machine: Machine) -> None:
     features = _add(domain, "features")
-    for name in ("acpi", "apic") if machine.has_acpi else ("apic",):
-        _add(features, name)
+    if machine.has_acpi:
+        _add(features, "acpi")
+    _add(features, "apic")
     if machine.has_secure_boot:
         _add(features, "smm", state="on")
     processor = _add(domain, "cpu", mode="host-model")

@@ -129,7 +129,8 @@ def _parse_number_set(text: str) -> tuple[int, ...]:
     selected: set[int] = set()
     for part in text.replace(" ", "").split(","):
         first, dash, last = part.lstrip("^").partition("-")
-        if not all(number.isdecimal() and len(number) <= 4 for number in ((first, last) if dash else (first,))):
+        bounds = (first, last) if dash else (first,)
+        if not all(number.isdecimal() and len(number) <= 4 for number in bounds):
             raise DomainXmlError(f"not a set of NUMA nodes: {text}")
         numbers = range(int(first), int(last or first) + 1)
         selected = selected - set(numbers) if part.startswith("^") else selected | set(numbers)

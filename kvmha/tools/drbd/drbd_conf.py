@@ -155,7 +155,8 @@ def _has_no_disk(host: Statement) -> bool:
 def _connection(statement: Statement) -> DrbdConnection:
     named = [child.words for child in statement.inside if child.words[0] in ("host", "hosts")]
     # Behind the name of a single host its address may follow.
-    hosts = tuple(name for words in named for name in (words[1:] if words[0] == "hosts" else words[1:2]))
+    host_lists = (words[1:] if words[0] == "hosts" else words[1:2] for words in named)
+    hosts = tuple(name for names in host_lists for name in names)
     fencing = [child.words[1] for child in _walk(statement) if child.words[0] == "fencing" and len(child.words) > 1]
     return DrbdConnection(hosts=hosts, fencing=fencing[-1] if fencing else None)
 

@@ -53,7 +53,9 @@ def _read_param(primitive: Any, name: str) -> str:
 
 
 def _find_tied(configuration: Any, others: set[str]) -> tuple[str, ...]:
-    tied = {name for names in (_list_ties(configuration) if others else ()) if names & others for name in names}
+    if not others:
+        return ()
+    tied = {name for names in _list_ties(configuration) if names & others for name in names}
     return tuple(sorted(filter(None, tied)))
 
 

@@ -188,7 +188,8 @@ class ResticRunner:
                         last = f" ({_last_line(errors.name)[-160:]})"
                         raise CommandTimeout((PROGRAM,), f"did not end within {timeout:g} s{last}")
                     if not poll.poll(WATCH_INTERVAL * 1000):
-                        last, now = _last_line(errors.name), self._host.now()
+                        last = _last_line(errors.name)
+                        now = self._host.now()
                         if READ_ONLY in last:
                             # restic would go on trying for a quarter of an hour.
                             raise ResticError(f"the repository is on a {READ_ONLY}")

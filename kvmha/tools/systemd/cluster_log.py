@@ -151,7 +151,8 @@ class LogLine(Record):
         The name of an operation begins with that of its resource: web1_start_0.
         """
         values = [self.fields.get(name, "") for name in ("GUEST", "RESOURCE", "ALERT_SUBJECT")]
-        named = {item for value in values for item in ((value,) if isinstance(value, str) else value)}
+        lists = ((value,) if isinstance(value, str) else value for value in values)
+        named = {item for items in lists for item in items}
         pattern = "|".join(re.escape(name) for name in names)
         word = rf"(?<![\w.-])(?:{pattern})(?:_[a-z]+(?:_(?:to|from))?_\d+)?(?![\w-]|\.\w)"
         return bool(named & set(names) or re.search(word, f"{self.by} {self.text}"))
@@ -219,7 +220,8 @@ def parse_line(line: str) -> LogLine | None:
     """Return one line of the journal's JSON; None if it cannot be parsed."""
     try:
         fields = json.loads(line)
-        message, at = fields["MESSAGE"], int(fields["__REALTIME_TIMESTAMP"]) / 1e6
+        message = fields["MESSAGE"]
+        at = int(fields["__REALTIME_TIMESTAMP"]) / 1e6
     except (ValueError, KeyError, TypeError):
         return None
     # A message that is not clean UTF-8 comes as a list of bytes (systemd.journal-fields(7)).

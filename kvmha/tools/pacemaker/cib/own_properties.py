@@ -50,8 +50,7 @@ def write(root: Element, block: str, values: Mapping[str, str]) -> None:
 def put_back(root: Element, lost: Mapping[str, Mapping[str, str]]) -> None:
     """Write lost blocks again. What has been written since counts more."""
     for block, values in lost.items():
-        element = editor.find_element(root, block)
-        newer = {pair.get("name", ""): pair.get("value", "") for pair in (() if element is None else element)}
+        newer = _read_pairs(root, block)
         # A block with a property of its own name is one record.
         if block not in newer:
             write(root, block, {**values, **newer})
@@ -69,9 +68,8 @@ def change_notes(
     root: Element, block: str, node: str, *, added: Collection[str] = (), done: Collection[str] = ()
 ) -> None:
     """Change the words that a block has for a node."""
-    element = editor.find_element(root, block)
     name = f"{block}-{node}"
-    values = {pair.get("name", ""): pair.get("value", "") for pair in (() if element is None else element)}
+    values = _read_pairs(root, block)
     values[name] = " ".join(sorted({*values.get(name, "").split(), *added} - {*done}))
     write(root, block, {key: text for key, text in values.items() if text})
 
@@ -95,3 +93,11 @@ def rename(root: Element, block: str, old: str, new: str) -> None:
                 # Agents find theirs by an id that is its name.
                 pair.set("id", editor.unused_id(root, pair.get("id", "").removesuffix(old) + new))
                 pair.set("name", new)
+
+
+def _read_pairs(root: Element, block: str) -> dict[str, str]:
+    """Return the names and values of a block; nothing if the CIB lacks it."""
+    element = editor.find_element(root, block)
+    if element is None:
+        return {}
+    return {pair.get("name", ""): pair.get("value", "") for pair in element}

@@ -313,8 +313,9 @@ def parse(xml: str, *, is_played: bool = True) -> Transition | None:
     if transition is None and (is_played or STATUS not in xml):
         return None
     transition = ElementTree.Element("transition") if transition is None else transition
+    planned = [] if actions is None else list(actions)
     return Transition(
-        changes=tuple(_change(each) for each in ([] if actions is None else actions) if not _is_only_listed(each)),
+        changes=tuple(_change(each) for each in planned if not _is_only_listed(each)),
         steps=tuple(
             Step(
                 operation=action.get("op", ""),
