@@ -109,7 +109,7 @@ class Writer:
                     name=result.name, acknowledged=count, lost=_find_lost(self.service, count, self.mark)
                 )
             except (OSError, ValueError, http.client.HTTPException) as error:
-                result = result.replace(message=f"cannot read them back: {error or type(error).__name__}")
+                result = result.replace(message=f"cannot read them back: {str(error) or type(error).__name__}")
         return result
 
 

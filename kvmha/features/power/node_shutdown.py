@@ -103,7 +103,7 @@ class NodeShutdown:
             try:
                 step()
             except Exception as error:  # a defect of ours too: a node that runs until its battery is empty is worse
-                self._say(f"{step.__name__.strip('_').replace('_', ' ')}: {error or type(error).__name__}")
+                self._say(f"{step.__name__.strip('_').replace('_', ' ')}: {str(error) or type(error).__name__}")
         self._switch_off()
 
     # -------------------------------------------------------------------- time

@@ -197,7 +197,7 @@ class GuestStop:
 
             return bool(getattr(saved_state, step)(self.agent, self.guest, libvirt))
         except Exception as error:  # whatever it is, a defect of ours included: a guest that runs on is worse
-            self._warn(f"{step}: {error or type(error).__name__}")
+            self._warn(f"{step}: {str(error) or type(error).__name__}")
             return False
 
     def _shut_down(self, state: GuestState) -> None:

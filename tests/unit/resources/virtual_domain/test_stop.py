@@ -377,6 +377,12 @@ def test_a_state_that_cannot_be_saved_ends_in_a_shutdown(host, libvirt, saving, 
     assert "shutdown" in libvirt.calls
 
 
+def test_a_failure_without_a_message_is_logged_by_its_kind(host, libvirt, saving, logged):
+    saving.failure = MemoryError()
+    assert Stop(host, save_config_on_stop="true").code == codes.SUCCESS
+    assert "stopping web1: before_stop: MemoryError" in logged
+
+
 def test_a_libvirt_that_does_not_answer_has_no_state_saved_and_a_second_for_the_rest(host, libvirt, saving):
     libvirt.trouble[""] = HANGS
     lefts = []
