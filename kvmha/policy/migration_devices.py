@@ -128,7 +128,7 @@ def judge_devices(devices: tuple[GuestDevice, ...]) -> tuple[MigrationReason, ..
     return tuple(sorted(reasons, key=lambda reason: (-EFFECTS.index(reason.effect), reason.code, reason.said)))
 
 
-def combine_reasons(reasons: tuple[MigrationReason, ...]) -> str:
+def combine_reasons(reasons: tuple[MigrationReason, ...]) -> MigrationVerdict:
     """Return the verdict that some reasons come to."""
     effects = {reason.effect for reason in reasons}
     if RULES_OUT in effects:

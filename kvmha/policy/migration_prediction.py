@@ -107,7 +107,7 @@ class MigrationPrediction(Record):
     downtime_ms: int
     is_converging: bool
     """Copying ahead comes to its end within the pause by itself, without slowing the guest down."""
-    means: str
+    means: MigrationMeans
     probability: float
     """That the guest arrives, from 0 to 1."""
     advice: tuple[str, ...]
@@ -136,7 +136,7 @@ def predict_migration(
     dirty = path_mib_s / 2 if dirty_mib_s is None else dirty_mib_s
     first = min(memory_mib, touched_mib or memory_mib)
     rounds, copying, left = copy_rounds(first, path_mib_s, dirty, limits.downtime_ms)
-    means = PRECOPY
+    means: MigrationMeans = PRECOPY
     if left > path_mib_s * limits.downtime_ms / 1000:
         means, rounds, copying, left = _forced_end(first, path_mib_s, dirty, schedule, limits)
     beside = _seconds_beside_copying(past)
@@ -167,7 +167,7 @@ def predict_migration(
 
 def _forced_end(
     memory: float, speed: float, dirty: float, schedule: Schedule, limits: MigrationLimits
-) -> tuple[str, int, float, float]:
+) -> tuple[MigrationMeans, int, float, float]:
     """Return how a move that does not end by itself is brought to its end: means, rounds, seconds, MiB of the pause."""
     round_s = memory / speed
     stalled = schedule.post_copy_stalls + 1
@@ -230,7 +230,7 @@ def _seconds_from_past(
     return median(times) if times else None
 
 
-def _means_from_past(alike: tuple[PastMigration, ...]) -> str:
+def _means_from_past(alike: tuple[PastMigration, ...]) -> MigrationMeans | Literal[""]:
     """Return how most of the moves like this one ended that arrived; nothing where most of them did not."""
     arrived = [move.means for move in alike if move.result == MOVED]
     if len(arrived) * 2 <= len(alike):
@@ -249,7 +249,7 @@ def _seconds_beside_copying(past: tuple[PastMigration, ...]) -> float:
 
 
 def _probability(
-    means: str, ratio: float, seconds: float, limits: MigrationLimits, alike: tuple[PastMigration, ...]
+    means: MigrationMeans, ratio: float, seconds: float, limits: MigrationLimits, alike: tuple[PastMigration, ...]
 ) -> float:
     """Return how likely the guest arrives: by rule of thumb, and by what became of moves like this one."""
     chance = {PRECOPY: 0.98 if ratio <= 0.5 else 0.9, THROTTLED: 0.6, POST_COPY: 0.95, NONE: 0.03}[means]
@@ -259,7 +259,7 @@ def _probability(
     return round((chance * 2 + arrived) / (2 + len(alike)), 2)
 
 
-def _advice(means: str, speed: float, dirty: float, limits: MigrationLimits) -> tuple[str, ...]:
+def _advice(means: MigrationMeans, speed: float, dirty: float, limits: MigrationLimits) -> tuple[str, ...]:
     advice = []
     if means in (THROTTLED, NONE) and not limits.may_post_copy:
         advice.append("migration_mode=hybrid allows post-copy")

@@ -47,7 +47,12 @@ def judge_redundancy(
 
 
 def _describe_copies(
-    replica: Replica, peers: list[Peer], split: tuple[str, ...], copies: int, level: str, reasons: tuple[str, ...]
+    replica: Replica,
+    peers: list[Peer],
+    split: tuple[str, ...],
+    copies: int,
+    level: HealthLevel,
+    reasons: tuple[str, ...],
 ) -> str:
     if level == WELL:
         return (

@@ -344,7 +344,7 @@ def record_repairs(host: Host, verb: str, say: progress.Say) -> Iterator[Repairs
     """
     repairs = Repairs(say)
     started_at = host.wall_clock()
-    result = tasks.FAILED
+    result: TaskResult = tasks.FAILED
     try:
         yield repairs
         result = tasks.FAILED if repairs.has_failed else tasks.DONE

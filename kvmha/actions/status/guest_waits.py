@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.host import CommandError
 from kvmha.policy.run_state import PAUSED, RUNNING, WAITING
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.run_state import LibvirtAnswers
+    from kvmha.policy.run_state import LibvirtAnswers, RunState
 
 TIMEOUT_S = 5.0
 
@@ -56,7 +56,7 @@ def with_current_waits(
     return status.replace(guests=tuple(guests))
 
 
-def query_wait(host: Host, guest: str, node: str, run_state: str, answers: LibvirtAnswers) -> str:
+def query_wait(host: Host, guest: str, node: str, run_state: RunState | Literal[""], answers: LibvirtAnswers) -> str:
     """Return for whom a guest with the field ``after`` waits; nothing is asked if libvirt has it running."""
     if run_state in (PAUSED, WAITING) or (run_state == RUNNING and node not in answers.answered):
         with contextlib.suppress(CommandError, ValueError):
