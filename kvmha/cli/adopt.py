@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import functools
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import UnfinishedError, operate
 from kvmha.cli.output import ChangeReport, start_report
-from kvmha.cluster.state import stopped_resources
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_plan, adopt_steps, live_plan
-from kvmha.policy.claims import CONTROL
-from kvmha.remedy import advise, join
+from kvmha.features.adopt.run import run_adoption
+from kvmha.remedy import advise
 
 if TYPE_CHECKING:
     from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
@@ -32,22 +29,15 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         return 0
     if not args.json:
         _print_plan(plan)
-    names = [swap.resource for swap in plan.swaps]
-    details = "--back" if args.back else ""
-    with operate(host, "adopt", *names, kind=CONTROL, details=details, is_dry_run=args.dry_run) as operation:
-        if args.dry_run or plan.refusals:
-            report.finish(direction=plan.direction, resources=[_swap_as_json(swap) for swap in plan.swaps])
-        if plan.refusals:
-            raise UserError(join("\n", plan.refusals))
-        if not operation.proceed(by_transaction=True):
-            return 0
-        predict = functools.partial(stopped_resources.predict_stopped, host)
-        try:
-            proofs = adopt_steps.Adoption(host, plan, report.step, predict).run()
-        except adopt_steps.AdoptError as error:
-            # It says itself what is reverted.
-            raise UnfinishedError(error.args[0]) from None
-    _print_proofs(proofs, plan, report)
+    swaps = [_swap_as_json(swap) for swap in plan.swaps]
+    if plan.refusals:
+        # The grounds of the refusal that follows.
+        report.finish(direction=plan.direction, resources=swaps)
+    proofs = run_adoption(host, plan, report.step, is_dry_run=args.dry_run)
+    if args.dry_run:
+        report.finish(direction=plan.direction, resources=swaps)
+    else:
+        _print_proofs(proofs, plan, report)
     return 0
 
 

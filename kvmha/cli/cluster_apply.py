@@ -8,11 +8,9 @@ import shlex
 import sys
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import operate
 from kvmha.cli.output import ChangeReport, start_report
-from kvmha.errors import UserError
 from kvmha.features.apply import apply_plan, apply_steps, difference_commands, host_files, new_cluster
-from kvmha.features.apply.apply_description import Applied, ApplyOptions, carry_out, find_refusal, plan_description
+from kvmha.features.apply.apply_description import Applied, ApplyOptions, apply_file, plan_description
 from kvmha.policy.secret_names import HIDDEN, hide_addresses
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
@@ -60,34 +58,28 @@ def chosen_options(args: argparse.Namespace, report: ChangeReport) -> ApplyOptio
 
 def apply_description(args: argparse.Namespace, host: Host) -> int:
     """Check the plan, and carry it out. Raises UserError if it is refused."""
-    with operate(host, "cluster apply", is_dry_run=args.dry_run) as operation:
-        return operation.end(_apply(args, host))
-
-
-def _apply(args: argparse.Namespace, host: Host) -> int:
     report = start_report(args)
-    options = chosen_options(args, report)
-    wanted, plan = plan_description(host, args.description, args.overwrite)
-    files = host_files.compare_files(host, wanted.description)
-    if not args.json:
-        _print_plan(args, host, wanted, plan, files)
-    elif args.dry_run:
-        report.finish(**_plan_as_json(host, wanted, plan, args.flavour), **_files_as_json(args, files))
-    reason = find_refusal(host, wanted, plan, options)
-    if args.dry_run:
-        if reason:
-            report.step("would be refused: " + reason)
-        elif not args.json:
-            report.finish()
-        return DIFFERENT if plan.to_do() else 0
-    if reason:
-        raise UserError(reason)
+
+    def show_plan(wanted: WantedCluster, plan: ApplyPlan, files: HostFiles) -> None:
+        if not args.json:
+            _print_plan(args, host, wanted, plan, files)
+        elif args.dry_run:
+            report.finish(**_plan_as_json(host, wanted, plan, args.flavour), **_files_as_json(args, files))
+
     try:
-        applied = carry_out(host, wanted, plan, options)
+        result = apply_file(host, args.description, chosen_options(args, report), show_plan)
     except apply_steps.ApplyError as error:
         print(f"kvmha: {error}", file=sys.stderr)
         return FAILED
-    return print_applied(plan, applied, report, _install_command(args, files), **_files_as_json(args, files))
+    if result.applied is not None:
+        files = result.files
+        more = _files_as_json(args, files)
+        return print_applied(result.plan, result.applied, report, _install_command(args, files), **more)
+    if result.refusal:
+        report.step("would be refused: " + result.refusal)
+    elif not args.json:
+        report.finish()
+    return DIFFERENT if result.plan.to_do() else 0
 
 
 def print_applied(

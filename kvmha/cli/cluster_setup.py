@@ -7,7 +7,6 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import operate
 from kvmha.cli import cluster_apply
 from kvmha.cli.output import start_report
 from kvmha.features.apply import cluster_setup, node_join
@@ -26,15 +25,12 @@ if TYPE_CHECKING:
 
 def set_up(args: argparse.Namespace, host: Host) -> int:
     """Set the cluster up, or bring it up to date. Raises UserError if that is refused."""
-    with operate(host, "cluster setup", is_dry_run=args.dry_run) as operation:
-        return operation.end(_run(args, functools.partial(cluster_setup.set_up, host, args.description)))
+    return _run(args, functools.partial(cluster_setup.set_up, host, args.description))
 
 
 def join_node(args: argparse.Namespace, host: Host) -> int:
     """Add a node, or replace its host. Raises UserError if that is refused."""
-    work = functools.partial(node_join.join_node, host, args.join_as, args.node, args.description)
-    with operate(host, f"node {args.join_as}", details=args.node, is_dry_run=args.dry_run) as operation:
-        return operation.end(_run(args, work))
+    return _run(args, functools.partial(node_join.join_node, host, args.join_as, args.node, args.description))
 
 
 def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOptions], SetupResult]) -> int:

@@ -69,7 +69,6 @@ def _format_row(state: PoolState) -> tuple[str, ...]:
 
 def prune(args: argparse.Namespace, host: Host) -> int:
     """Delete the disks whose seven days are over, or one now."""
-    from kvmha.actions.command_frame.frame import operate
     from kvmha.actions.pools.live_pools import open_pools
     from kvmha.actions.pools.prune import Prune
     from kvmha.cli.messages import check_confirmation, confirm
@@ -90,10 +89,7 @@ def prune(args: argparse.Namespace, host: Host) -> int:
             confirm(only.name, None, f"This deletes {only.name}, made for {only.guest}, with its snapshots, for good.")
         pools = open_pools(host, report.step)
     pruning = Prune(pools, is_dry_run=args.dry_run, only=only, is_now=args.now)
-    details = f"{args.disk or ''}{' --now' if args.now else ''}"
-    with operate(host, "pool prune", details=details, is_dry_run=args.dry_run) as operation:
-        pruning.run()
-        operation.end(FAILED if pruning.problems else 0)
+    pruning.run()
     if not (pruning.deleted or pruning.kept or pruning.problems):
         report.step(f"{args.disk}: in use" if args.disk else "no disk is unused")
     code = _report(pruning.problems)

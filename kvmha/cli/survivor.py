@@ -8,6 +8,7 @@ from kvmha.cli import cluster_options
 from kvmha.cli.output import start_report
 from kvmha.cluster.whatif import survivor
 from kvmha.errors import UserError
+from kvmha.features.reconcile.fence_delays import apply_delays
 from kvmha.policy.survivor import CHANGE, KEEP
 from kvmha.record import plain
 
@@ -38,7 +39,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     is_applied = args.apply and survival.act == CHANGE
     if is_applied and not args.dry_run:
         try:
-            survivor.write_delays(host, plan)
+            apply_delays(host, plan, is_background=args.if_coordinator)
             is_written = True
         except survivor.ClusterChanged as error:
             problem = str(error)

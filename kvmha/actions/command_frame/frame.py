@@ -308,10 +308,11 @@ def operate(
 
 @contextlib.contextmanager
 def record_task(
-    host: Host, verb: str, *guests: str, details: str = "", is_dry_run: bool = False
+    host: Host, verb: str, *guests: str, details: str = "", is_dry_run: bool = False, is_background: bool = False
 ) -> Iterator[Operation]:
     """Only write the task of a command that claims no guest, and sees to its signals and its errors itself."""
-    operation = Operation(host, _make_task(host, verb, guests, details), None, is_dry_run=is_dry_run)
+    task = _make_task(host, verb, guests, details, is_background=is_background)
+    operation = Operation(host, task, None, is_dry_run=is_dry_run)
     with operation._run_task(may_be_unknown=True):
         operation._write_task()
         yield operation

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.actions.admission import safety
+from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -55,6 +56,12 @@ class Prune:
 
     def run(self) -> None:
         """Look at all disks. Raises UserError if the cluster cannot be changed now, CommandError."""
+        details = f"{self._only.name if self._only else ''}{' --now' if self._is_now else ''}"
+        with operate(self._pools.host, "pool prune", details=details, is_dry_run=self._is_dry_run) as operation:
+            self._prune_all()
+            operation.end(int(bool(self.problems)))
+
+    def _prune_all(self) -> None:
         pools = self._pools
         safety.refuse_without_majority(pools.host, pools.status)
         if not pools.disks:

@@ -10,6 +10,7 @@ import json
 import shlex
 from typing import TYPE_CHECKING
 
+from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.replication import replica_query, resync
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
@@ -100,6 +101,16 @@ class Discard:
         self.open_commands: list[OpenCommand] = []
         self.missing_nodes: list[str] = []
         """The nodes whose part is left to a person."""
+
+    def carry_out(self, *, is_dry_run: bool) -> None:
+        """Discard the changes as a task, or report what that would do. Raises UserError, CommandError."""
+        details = f"{self.resource} --discard {self.victim}"
+        with operate(self.host, "drbd heal", details=details, is_dry_run=is_dry_run) as operation:
+            if operation.proceed():
+                self.run()
+            else:
+                self.simulate()
+            operation.end(int(bool(self.missing_nodes)))
 
     def simulate(self) -> None:
         """Report what ``run`` would do."""

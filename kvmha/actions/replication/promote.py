@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import last_equal
 from kvmha.alert import configuration_version
 from kvmha.errors import UserError
@@ -104,6 +105,13 @@ def describe_steps(check: PromotionCheck) -> list[str]:
 def promote_with_loss(host: Host, check: PromotionCheck, *, timeout: float, report: Callable[[str], None]) -> bool:
     """Accept the loss, and tell whether the replica is promoted within the timeout. Raises UserError, CommandError."""
     refuse_objection(check)
+    with record_task(host, "drbd promote", details=f"{check.local.resource} --accept-loss") as operation:
+        is_promoted = _promote(host, check, timeout, report)
+        operation.end(0 if is_promoted else 1)
+    return is_promoted
+
+
+def _promote(host: Host, check: PromotionCheck, timeout: float, report: Callable[[str], None]) -> bool:
     local = check.local
     _accept_loss(host, check, report)
     if check.has_cluster and check.is_held:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
+from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import replica_checks, resync, storage_report
 from kvmha.actions.replication.storage_report import StorageCheck
 from kvmha.host import CommandError
@@ -19,7 +20,7 @@ from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from kvmha.actions.replication.resync import OnProgress
     from kvmha.host import Host
@@ -91,6 +92,21 @@ def _unstarted_comparison(replica: Replica) -> Comparison:
     size_kib = resync.size_kib(replica) or 0.0
     trouble = find_obstacle(replica) or ""
     return Comparison(resource=replica.resource, size_kib=size_kib, differs_kib=None, seconds=0.0, trouble=trouble)
+
+
+def compare_all(
+    host: Host, resources: Sequence[str], on_progress: OnProgress, on_end: Callable[[], None]
+) -> list[Comparison]:
+    """Compare one resource after the other, as one task; ``on_end`` is called after each. Raises UserError."""
+    if not resources:
+        return []
+    comparisons = []
+    with record_task(host, "drbd verify", details=" ".join(resources)) as operation:
+        for resource in resources:
+            comparisons.append(compare(host, resource, on_progress))
+            on_end()
+        operation.end(0 if all(comparison.differs_kib == 0 for comparison in comparisons) else 1)
+    return comparisons
 
 
 def compare(host: Host, resource: str, on_progress: OnProgress) -> Comparison:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.replication import heal
 from kvmha.cli.drbd.terminal import ProgressLine, confirm_resource, warn
 from kvmha.cli.output import ChangeReport, start_report
@@ -41,13 +40,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         )
         question = f"\nEverything that {args.discard} has written to {args.resource} since the split will be lost."
         confirm_resource(args, question)
-        details = f"{args.resource} --discard {discard.victim}"
-        with operate(host, "drbd heal", details=details, is_dry_run=args.dry_run) as operation:
-            if operation.proceed():
-                discard.run()
-            else:
-                discard.simulate()
-            operation.end(1 if discard.missing_nodes else 0)
+        discard.carry_out(is_dry_run=args.dry_run)
         result = {"discard": discard.victim, "whole": discard.is_whole, "open_commands": discard.open_commands}
         if discard.missing_nodes:
             return 1

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import promote
 from kvmha.cli.drbd.terminal import confirm_resource
 from kvmha.cli.output import start_report
@@ -36,9 +35,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
             for step in promote.describe_steps(check):
                 report.step(step)
             return 0
-        with record_task(host, "drbd promote", details=f"{args.resource} --accept-loss") as operation:
-            is_promoted = promote.promote_with_loss(host, check, timeout=args.wait, report=report.step)
-            return operation.end(0 if is_promoted else 1)
+        is_promoted = promote.promote_with_loss(host, check, timeout=args.wait, report=report.step)
+        return 0 if is_promoted else 1
     finally:
         # Also after a refusal, whose grounds it shows.
         report.finish(

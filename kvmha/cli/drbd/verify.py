@@ -31,10 +31,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if args.dry_run:
         return _print_plan(args, [verify.plan_comparison(host, name) for name in names], report)
     line = ProgressLine(is_quiet=args.json)
-    results = []
-    for name in names:
-        results.append(verify.compare(host, name, line.show))
-        line.close()
+    results = verify.compare_all(host, names, line.show, line.close)
     checks, differs = verify.check_disks(host, names, reads_checksums=bool(args.report), measures=args.measure_disks)
     are_equal = all(result.differs_kib == 0 for result in results) and not differs
     if results and not args.json:

@@ -7,7 +7,6 @@ import json
 import sys
 from typing import TYPE_CHECKING
 
-from kvmha.actions.command_frame.frame import record_task
 from kvmha.cli import output
 from kvmha.cli.drill import report
 from kvmha.cli.messages import check_confirmation, confirm
@@ -80,14 +79,11 @@ def run_handler(args: argparse.Namespace, host: Host) -> int:
     if args.dry_run:
         changes.finish(**plan_as_json(gated_run.check_drill(host, request, operator)))
         return 0
-    details = " ".join(filter(None, (request.drill, request.node)))
-    with record_task(host, "drill run", *filter(None, [request.guest]), details=details) as operation:
-        outcome, earlier = gated_run.run_drill(host, request, operator)
-        code = operation.end(0 if outcome.result == PASSED else NOT_PASSED)
+    outcome, earlier = gated_run.run_drill(host, request, operator)
     if not args.json:
         output.print_wrapped(report.report_lines(outcome, earlier))
     changes.finish(**report.report_as_json(outcome))
-    return code
+    return 0 if outcome.result == PASSED else NOT_PASSED
 
 
 def _make_request(args: argparse.Namespace) -> DrillRequest:

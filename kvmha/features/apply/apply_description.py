@@ -15,7 +15,7 @@ from kvmha.cluster.description import cluster_yaml, pool_resources
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
 from kvmha.errors import ObjectionsError, UserError
-from kvmha.features.apply import apply_plan, apply_steps, conversion, drbd_ties
+from kvmha.features.apply import apply_plan, apply_steps, conversion, drbd_ties, host_files
 from kvmha.features.apply.described_definitions import read_definitions
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
+    from kvmha.features.apply.host_files import HostFiles
     from kvmha.host import Host
     from kvmha.policy.stopped_resources import StoppedResource
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
@@ -57,6 +58,35 @@ class Applied(Record):
     manual_steps: tuple[str, ...]
     stopped: tuple[StoppedResource, ...]
     """What should run and does not."""
+
+
+class ApplyResult(Record):
+    """What kvmha cluster apply has found, and done."""
+
+    plan: ApplyPlan
+    files: HostFiles
+    applied: Applied | None = None
+    """None in a dry run."""
+    refusal: str = ""
+    """In a dry run: why the run would be refused."""
+
+
+def apply_file(
+    host: Host, path: str, options: ApplyOptions, show_plan: Callable[[WantedCluster, ApplyPlan, HostFiles], None]
+) -> ApplyResult:
+    """Make the cluster match the cluster.yaml at a path. Raises UserError, ApplyError, CommandError."""
+    with operate(host, "cluster apply", is_dry_run=options.is_dry_run) as operation:
+        wanted, plan = plan_description(host, path, options.overwrite)
+        files = host_files.compare_files(host, wanted.description)
+        show_plan(wanted, plan, files)
+        refusal = find_refusal(host, wanted, plan, options)
+        if options.is_dry_run:
+            return ApplyResult(plan=plan, files=files, refusal=refusal)
+        if refusal:
+            raise UserError(refusal)
+        applied = carry_out(host, wanted, plan, options)
+        operation.end(int(bool(applied.stopped)))
+        return ApplyResult(plan=plan, files=files, applied=applied)
 
 
 def plan_description(host: Host, path: str, overwrite: Iterable[str]) -> tuple[WantedCluster, ApplyPlan]:

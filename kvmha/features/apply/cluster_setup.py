@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster.description.cluster_yaml import is_pair
 from kvmha.errors import UserError
 from kvmha.features.apply import (
@@ -43,9 +44,21 @@ class SetupResult(Record):
     applied: Applied | None = None
     is_fencing_proven: bool = True
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether a fence device does not answer, or something that should run does not."""
+        return not self.is_fencing_proven or (self.applied is not None and bool(self.applied.stopped))
+
 
 def set_up(host: Host, path: str, options: ApplyOptions, certificates: CertificateOptions) -> SetupResult:
     """Set up the cluster of a cluster.yaml, or bring it and its hosts up to date. Raises UserError, ApplyError."""
+    with operate(host, "cluster setup", is_dry_run=options.is_dry_run) as operation:
+        result = _set_up(host, path, options, certificates)
+        operation.end(int(result.has_failed))
+    return result
+
+
+def _set_up(host: Host, path: str, options: ApplyOptions, certificates: CertificateOptions) -> SetupResult:
     wanted = apply_description.read_wanted(host, path)
     apply_description.refuse_check_errors(wanted, options)
     hosts = HostPreparation(host, wanted.description, options)

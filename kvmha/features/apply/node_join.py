@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.repair import repair_node
 from kvmha.errors import UserError, no_such
@@ -78,6 +79,13 @@ def join_node(
     host: Host, verb: str, node: str, path: str, options: ApplyOptions, certificates: CertificateOptions
 ) -> SetupResult:
     """ADD a described node to the cluster, or REPLACE its host. Raises UserError, ApplyError, CommandError."""
+    with operate(host, f"node {verb}", details=node, is_dry_run=options.is_dry_run) as operation:
+        result = _plan_join(host, verb, node, path, options).run(path, certificates)
+        operation.end(int(result.has_failed))
+    return result
+
+
+def _plan_join(host: Host, verb: str, node: str, path: str, options: ApplyOptions) -> NodeJoin:
     wanted = apply_description.read_wanted(host, path)
     names = [each.name for each in wanted.description.nodes]
     if node not in names:
@@ -87,8 +95,7 @@ def join_node(
     apply_plan.refuse_foreign(host, wanted)
     apply_description.refuse_check_errors(wanted, options)
     status = crm_mon.require(host, timeout=wanted.query_timeout_s, remedy="run this on a member of the cluster")
-    join = NodeJoin(HostPreparation(host, wanted.description, options), wanted, status, verb, node)
-    return join.run(path, certificates)
+    return NodeJoin(HostPreparation(host, wanted.description, options), wanted, status, verb, node)
 
 
 class NodeJoin:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from kvmha.actions.command_frame.frame import record_task
 from kvmha.cluster.downtime import drill_store
 from kvmha.errors import UserError
 from kvmha.features.drill import faults, orphaned
@@ -36,9 +37,15 @@ class AbortResult(Record):
 
 def abort_drill(host: Host, report: Callable[[str], None]) -> AbortResult:
     """End the runner, and revert all faults. Raises UserError, CommandError."""
+    # Before the task is written, which the fault may hold up.
     own_faults = faults.revert_fault(host)
     for name in own_faults:
         report(f"reverted on this node: {name}")
+    with record_task(host, "drill abort"):
+        return _end_runner(host, own_faults, report)
+
+
+def _end_runner(host: Host, own_faults: tuple[str, ...], report: Callable[[str], None]) -> AbortResult:
     deadline = host.now() + TIMEOUT_S
     signalled = 0
     ended = ""

@@ -10,9 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha import alert
-from kvmha.actions.command_frame.frame import record_task
 from kvmha.alert import Alert
-from kvmha.cluster.downtime.drill_records import PASSED
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError, no_such
 from kvmha.features.drill import gated_run
@@ -165,9 +163,5 @@ class PowerCycle:
 
     def run(self, operator: Operator) -> tuple[Outcome, list[Outcome]]:
         """Run the drill as a task, as ``gated_run.run_drill`` does."""
-        host = self.access.host
         details = f"power cycle of {self.request.node}, level {self.level.number}"
-        with record_task(host, "fence prove", details=details) as operation:
-            outcome, earlier = gated_run.run_drill(host, self.request, operator)
-            operation.end(0 if outcome.result == PASSED else UNPROVEN)
-        return outcome, earlier
+        return gated_run.run_drill(self.access.host, self.request, operator, verb="fence prove", details=details)

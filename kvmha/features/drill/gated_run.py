@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha import alert
+from kvmha.actions.command_frame.frame import record_task
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import BROKEN, GUEST, NODE
+from kvmha.cluster.downtime.drill_records import BROKEN, GUEST, NODE, PASSED
 from kvmha.cluster.state import preconditions
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, orphaned, preparation, report_page
@@ -47,11 +48,21 @@ LOCK_IS_HELD = with_remedy(
 ALERT_TIMEOUT_S = 30.0
 
 
-def run_drill(host: Host, request: DrillRequest, operator: Operator) -> tuple[Outcome, list[Outcome]]:
-    """Run a drill; return its outcome, and those of the drills before it.
+def run_drill(
+    host: Host, request: DrillRequest, operator: Operator, *, verb: str = "drill run", details: str = ""
+) -> tuple[Outcome, list[Outcome]]:
+    """Run a drill as a task of that verb; return its outcome, and those of the drills before it.
 
     Raises UserError and CommandError only before the fault.
     """
+    details = details or " ".join(filter(None, (request.drill, request.node)))
+    with record_task(host, verb, *filter(None, [request.guest]), details=details) as operation:
+        outcome, earlier = _run_drill(host, request, operator)
+        operation.end(0 if outcome.result == PASSED else 1)
+    return outcome, earlier
+
+
+def _run_drill(host: Host, request: DrillRequest, operator: Operator) -> tuple[Outcome, list[Outcome]]:
     with lock.hold(host, LOCK_IS_HELD):
         for line in orphaned.revert_orphaned(NodeAccess(host)):
             operator.show_message(line)

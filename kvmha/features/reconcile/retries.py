@@ -25,9 +25,10 @@ AGAIN_S = 3600.0
 class Retries:
     """The failures that one run of the watch looks at, each by words such as ``start of web1``."""
 
-    def __init__(self, host: Host, say: Callable[[str], None]) -> None:
+    def __init__(self, host: Host, say: Callable[[str], None], say_attempt: Callable[[str], None]) -> None:
         self._host = host
         self._say = say
+        self._say_attempt = say_attempt
         self._seen: set[str] = set()
 
     def keep(self, subject: str) -> None:
@@ -51,7 +52,7 @@ class Retries:
     def note_attempt(self, subject: str) -> None:
         """Take note before an attempt, so that none is repeated without end. Raises OSError."""
         self._postpone(subject, AGAIN_S)
-        self._say(f"{subject}: trying again")
+        self._say_attempt(f"{subject}: trying again")
 
     def list_ended(self) -> list[str]:
         """Return the noted failures that this run has not met."""

@@ -11,6 +11,7 @@ import contextlib
 import functools
 from typing import TYPE_CHECKING
 
+from kvmha.actions.command_frame.frame import record_repairs
 from kvmha.actions.guest_config import restart_maintenance
 from kvmha.actions.images import catch_up
 from kvmha.alert import transient_standby
@@ -52,6 +53,7 @@ from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from kvmha.actions.command_frame.frame import Repairs
     from kvmha.cluster.facts import Facts
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Element
@@ -92,7 +94,8 @@ def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
         return []
     try:
         host.remove(DONE)
-        return _run_steps(host, say)
+        with record_repairs(host, "cluster watch", say) as repairs:
+            return _run_steps(host, say, repairs)
     finally:
         host.unlock(lock)
 
@@ -108,11 +111,14 @@ def _take_lock(host: Host, say: Callable[[str], None]) -> int | None:
     return host.lock(LOCK, timeout=0.0)
 
 
-def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
+def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list[str]:
+    """Return the errors. A step with the plain ``say`` only publishes what it sees, or opens a frame of its own."""
     context = MigrationContext(host)
-    retries = Retries(host, say)
+    retries = Retries(host, say, repairs.saying("new attempt"))
     access = NodeAccess(host, context.here)
-    end_restart = functools.partial(restart_maintenance.end_if_orphaned, access, context.cib, context.status, say)
+    end_restart = functools.partial(
+        restart_maintenance.end_if_orphaned, access, context.cib, context.status, repairs.saying("maintenance mode")
+    )
     if not context.status.has_majority:
         # In maintenance mode no lost node is fenced.
         end_restart()
@@ -122,26 +128,26 @@ def _run_steps(host: Host, say: Callable[[str], None]) -> list[str]:
     nodes = tuple(node.replace(node=context.here) for node in gather_definitions(host, text))
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
     steps: tuple[Callable[[], bool], ...] = (
-        functools.partial(full_pools.guard_thin_pools, context, say),
-        functools.partial(update_coordinator, context, say),
+        functools.partial(full_pools.guard_thin_pools, context, repairs.saying("thin pool")),
+        functools.partial(update_coordinator, context, repairs.saying("outdated DC")),
         functools.partial(definition_copies.renew, host, context.here, text),
         end_restart,
         functools.partial(_note_standby, context),
         functools.partial(configurations.follow_configuration, context, say),
         functools.partial(configurations.publish_lost, context),
-        functools.partial(configurations.share_left_disks, context, say),
-        functools.partial(order_resyncs, context, say),
-        functools.partial(replicas.outdate_absent_peers, context, say),
-        functools.partial(replicas.remove_snapshots, context, say),
+        functools.partial(configurations.share_left_disks, context, repairs.saying("lost disk move")),
+        functools.partial(order_resyncs, context, repairs.saying("order of resyncs")),
+        functools.partial(replicas.outdate_absent_peers, context, repairs.saying("absent replica")),
+        functools.partial(replicas.remove_snapshots, context, repairs.saying("removed snapshot")),
         functools.partial(replicas.catch_up, context, say),
         functools.partial(apply_when_quiet, host, functools.partial(_record_disks, context, facts)),
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
         functools.partial(catch_up.start_if_due, host, context.document, context.here),
-        functools.partial(unblock_paused_sources, context, say),
-        functools.partial(dead_moves.remove_dead_moves, context, say),
-        functools.partial(closed_disks.untie_closed_disks, context, say),
-        functools.partial(blocked_guests.resume_blocked_guests, context, say),
+        functools.partial(unblock_paused_sources, context, repairs.saying("paused source")),
+        functools.partial(dead_moves.remove_dead_moves, context, repairs.saying("left constraint")),
+        functools.partial(closed_disks.untie_closed_disks, context, repairs.saying("closed disk")),
+        functools.partial(blocked_guests.resume_blocked_guests, context, repairs.saying("I/O error")),
         functools.partial(free_guests, context, facts, retries, say),
         functools.partial(end_stays, context, facts, retries),
         functools.partial(networks.move_guest_away, context, facts, say),

@@ -8,8 +8,11 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
+from kvmha.actions.backup_store import repository, stored_disks
+from kvmha.actions.backup_store.catalog import Catalog
 from kvmha.actions.backup_store.served_disks import served_disks
 from kvmha.actions.backup_store.stored_guest import read_stored_guest
+from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.sandbox import copy_group, copy_lines
 from kvmha.actions.sandbox.copy_group import TRY, CopyGroup, GuestCopy
 from kvmha.actions.sandbox.copy_lines import format_proof
@@ -24,6 +27,7 @@ from kvmha.tools.qemu import qemu_process
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from kvmha.cluster.description.backup_settings import BackupSettings
     from kvmha.host import Host
     from kvmha.policy.backup_records import ProofRecord
     from kvmha.tools.restic import Restic
@@ -40,6 +44,37 @@ class TrialGuest(Record):
 
     copy: GuestCopy
     backup: Backup
+
+
+def try_guests(
+    host: Host,
+    settings: BackupSettings,
+    names: Sequence[str],
+    until: tuple[float, ...],
+    *,
+    stay_s: float,
+    show_copy: Callable[[TrialGuest], None],
+    say: Callable[[str], None],
+    is_dry_run: bool,
+) -> tuple[list[TrialGuest], Mapping[str, ProofRecord]]:
+    """Run copies of guests until the person is done; return them, and by guest how its copy has started.
+
+    Raises UserError, CommandError.
+    """
+    with operate(host, "guest try", remedy="the copies are deleted", is_dry_run=is_dry_run) as operation:
+        operation.name_guests(*names)
+        restic = repository.open_repository(host, settings)
+        catalogs = {name: Catalog(host, restic, name) for name in dict.fromkeys(names)}
+        backups = [stored_disks.choose_backup(catalog, name, until) for name, catalog in catalogs.items()]
+        guests = plan_trial(host, restic, backups, settings.probes)
+        for guest in guests:
+            show_copy(guest)
+        trial = Trial(host, restic, guests, say)
+        if operation.proceed(by_transaction=True):
+            trial.run(stay_s)
+            say("the copies are thrown away")
+        operation.end(int(any(result.has_failed for result in trial.results.values())))
+    return guests, trial.results
 
 
 def plan_trial(host: Host, restic: Restic, backups: Sequence[Backup], probes: Mapping[str, str]) -> list[TrialGuest]:

@@ -9,6 +9,7 @@ import pytest
 from kvmha import decision_journal
 from kvmha.cli import migrate
 from kvmha.cli.main import main
+from kvmha.features.migration import manual_move
 from kvmha.features.migration import migrate as planning
 from kvmha.policy import migration_preflight
 from kvmha.policy.migration_devices import DEPENDS, MigrationReason
@@ -26,12 +27,12 @@ def asked(mocker):
     view = SimpleNamespace(target="n2", guest=SimpleNamespace(memory_mib=0.0), path=None)
     preflight = migration_preflight.Preflight(guest="web1", source="n1", target="n2", verdict="live", reasons=())
     context = SimpleNamespace(guest=lambda _name: guest, check_node=lambda name: name)
-    mocker.patch.object(migrate, "MigrationContext", return_value=context)
-    mocker.patch.object(migrate, "recover_disk_copy", return_value=False)
-    mocker.patch.object(migrate, "recover_failed_move", return_value=False)
+    mocker.patch.object(manual_move, "MigrationContext", return_value=context)
+    mocker.patch.object(manual_move, "recover_disk_copy", return_value=False)
+    mocker.patch.object(manual_move, "recover_failed_move", return_value=False)
     mocker.patch.object(migrate, "format_result", return_value="web1: migrated")
     result = SimpleNamespace(was_interrupted=False, is_well=True, move=None, disk_copy=None, checks=())
-    run = mocker.patch.object(migrate, "run_migration", return_value=result)
+    run = mocker.patch.object(manual_move, "run_migration", return_value=result)
     mocker.patch.object(decision_journal, "log_warning", lambda message, **_fields: logged.append(message))
 
     def refusals(_context, _guest, _target, *, is_forced):
