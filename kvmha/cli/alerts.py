@@ -42,8 +42,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     planned = held_back.list_channels(host) if args.tell and args.dry_run else ()
     mistakes = alert_conf.find_mistakes(host)
     if not args.json:
-        for line in held_back.make_summary(counts).sentence.splitlines() if counts else ("no alerts are held back",):
-            print(line)
+        print(held_back.make_summary(counts).sentence.rstrip("\n") if counts else "no alerts are held back")
         for label, texts in (("sent", delivered), ("would send", planned), ("not sent", failed)):
             for text in texts:
                 print(f"{label}: {text}")

@@ -45,7 +45,8 @@ def restore_guest(args: argparse.Namespace, host: Host) -> int:
 def _check_arguments(args: argparse.Namespace) -> None:
     """Raise UserError for options that do not go together; without a guest, the first word is a field."""
     if args.guest is not None and "=" in args.guest:
-        args.guest, args.fields = None, [args.guest, *args.fields]
+        args.fields = [args.guest, *args.fields]
+        args.guest = None
     if bool(args.guest) == args.all:
         raise UserError("give either the name of a guest, or --all")
     adding = {"--all": args.all, "--add": args.add, "--new": args.new is not None}

@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 def run(args: argparse.Namespace, host: Host) -> int:
     """Print a line for the guest, or for each that runs; once, or every few seconds."""
     of_one = ([(args.guest, node, sample)] for node, sample in load.watch_load(host, args.guest))
-    for samples in load.watch_all(host) if args.guest is None else of_one:
+    rounds = load.watch_all(host) if args.guest is None else of_one
+    for samples in rounds:
         for name, node, sample in samples:
             values = {"guest": name, "node": node, "at": host.wall_clock(), **plain(sample)}
             print(json.dumps(values) if args.json else f"{name} on {node}: {_format_load(sample)}", flush=True)

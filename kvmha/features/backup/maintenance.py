@@ -215,7 +215,9 @@ def verify_whole(host: Host, say: Say, on_result: Callable[[str, str], None], *,
     """
     with operate(host, "backup verify", remedy="the same command reads all again", is_dry_run=is_dry_run) as operation:
         known = cluster_records.read_known(host)
-        for is_offsite in (False, True) if known.settings.offsite and known.upkeep.copied_at else (False,):
+        has_offsite_copy = known.settings.offsite and known.upkeep.copied_at
+        places = (False, True) if has_offsite_copy else (False,)
+        for is_offsite in places:
             restic = open_repository(host, known.settings, is_offsite=is_offsite)
             damage = ""
             if operation.proceed(by_transaction=True):

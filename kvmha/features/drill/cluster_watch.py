@@ -296,7 +296,8 @@ def find_final_breaches(
         for resource, node, operation, _ in sorted(failures)
     ]
     managed = {resource.name for resource in before.resources if resource.is_managed}
-    loose = [resource.name for resource in (now.resources if now is not None else ()) if not resource.is_managed]
+    resources_now = now.resources if now is not None else ()
+    loose = [resource.name for resource in resources_now if not resource.is_managed]
     breaches += [
         Breach(rule=LEFT_UNMANAGED, subject=name, message=f"{name} is unmanaged", at=at)
         for name in loose

@@ -66,12 +66,13 @@ def prepare_drill(request: DrillRequest, host: Host) -> Prepared:
         expected = drill_order.predict(host, source, drill, order, folder)
     surroundings = preconditions.gather_surroundings(access, wanted, snapshot)
     surroundings = surroundings.replace(tests_fencing=drill.name in catalogue.FENCING_TESTS)
+    # In a drill of one node, faults on other nodes take none of them away.
+    targets = (order.node,) if drill.aim == NODE else order.targets
     gates = drill_gates.join_gates(
         drill_gates.check_gates(
             snapshot, surroundings, target=target, takes_node=drill.takes_node, may_harm=drill.is_destructive
         )
-        # In a drill of one node, faults on other nodes take none of them away.
-        for target in ((order.node,) if drill.aim == NODE else order.targets)
+        for target in targets
     )
     inputs = _gather_inputs(request, host, source, snapshot, order, expected)
     gates = (*gates, drill_order.check_targets(access, drill, order, inputs))

@@ -209,7 +209,8 @@ class DrillRunner:
             self._wait_recovered()
         except DrillStopped as stop:
             if result == PASSED:
-                result, message = stop.result, str(stop)
+                result = stop.result
+                message = str(stop)
         except KeyboardInterrupt:
             result = ABORTED
             message = f"{INTERRUPTED} while the cluster recovered"

@@ -152,8 +152,9 @@ def _change_running(guest: LiveGuest, target: str, path: str, *, is_forced: bool
             return "the running guest has no such drive, and only a SCSI drive can be added while it runs"
         return guest.plug(element) if guest.operation.proceed() else ""
     # libvirt closes the tray only behind another medium.
-    for each in ("", path) if running.source == path else (path,):
-        element = disk_elements.find_element(_with_medium(guest.running_xml, target, each), target)
+    media = ("", path) if running.source == path else (path,)
+    for medium in media:
+        element = disk_elements.find_element(_with_medium(guest.running_xml, target, medium), target)
         try:
             if element is not None and guest.operation.proceed():
                 guest.libvirt.update(guest.identity, element, is_forced=is_forced)

@@ -152,7 +152,8 @@ class _Creation:
             with new_disk.reserve(host, disk):
                 store.refuse(list(store.find_node_objections(planned, store.live.edited(planned.apply))))
         operation.note_change()
-        operation.remedy, load = unfinished.write_note(host, new.name, self._arguments), store.describe_load()
+        operation.remedy = unfinished.write_note(host, new.name, self._arguments)
+        load = store.describe_load()
         try:
             self._report(f"{new.name}: writing {disk.path}")
             new_disk.fill(host, disk, new.image, Progress(host, self._report, f"{new.name}: writing").update)

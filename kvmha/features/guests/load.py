@@ -93,7 +93,8 @@ def watch_all(host: Host, interval_s: float = INTERVAL_S) -> Iterator[list[tuple
             readers = {
                 node: readers.get(node)
                 or StatisticsReader(host, libvirt_access.node_uri(host, params, node), lambda: ANSWER_S)
-                for node in (online if guests else ())
+                for node in online
+                if guests
             }
         now = {
             (names[key], node): counters

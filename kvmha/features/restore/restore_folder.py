@@ -66,7 +66,8 @@ def _write_folder(host: Host, restic: Restic, backup: Backup, images: Mapping[st
         raise cannot_write(folder, error) from None
     written: list[str] = []
     try:
-        files, check = None, functools.partial(_check_room, backup.guest, folder, folder)
+        files = None
+        check = functools.partial(_check_room, backup.guest, folder, folder)
         for target, path in images.items():
             reader = PieceReader(host, restic, backup, target, watch=check, say=say)
             with _create(path + UNFINISHED, written) as file:

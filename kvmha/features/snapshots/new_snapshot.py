@@ -104,7 +104,7 @@ def snapshot_guest(
                 unrecorded.append(
                     f"{guest}: snapshot {new.snapshot.id} lacks its name and the guest's definition: {error}"
                 )
-        problems = [f"{guest}: no snapshot on {problem}" for problem in (volumes.problems if volumes else ())]
+        problems = [f"{guest}: no snapshot on {problem}" for problem in volumes.problems] if volumes else []
         problems += unrecorded
         operation.end(int(bool(problems)))
         return new, problems

@@ -71,7 +71,7 @@ class GuestDisks(LiveGuest):
             self.host, self.live.records, self.store.described, self.store.status, self.options.report
         )
         self.defined = {disk.target: disk for disk in parse_disks(self.xml)}
-        self.running = {disk.target: disk for disk in (parse_disks(self.running_xml) if self.node else ())}
+        self.running = {disk.target: disk for disk in parse_disks(self.running_xml)} if self.node else {}
 
     # ---------------------------------------------------------------- its disks
 
