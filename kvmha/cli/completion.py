@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 
+from kvmha.cli.offered_verbs import list_offered
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib_names import CibNames, read_names
 
@@ -116,8 +117,7 @@ def _values(place: _Place, verb: str, host: Host) -> Iterable[str] | None:
     """Return what an argument takes; None for the name of a file, nothing where it is not known."""
     argument = place.argument
     if isinstance(argument, argparse._SubParsersAction):
-        # Without a help text it is for kvmha itself.
-        return [choice.dest for choice in argument._choices_actions]
+        return [choice.dest for choice in list_offered(place.parser, argument)]
     if argument is None or argument.choices:
         return [str(choice) for choice in (argument and argument.choices) or ()]
     kind = argument.metavar

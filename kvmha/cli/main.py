@@ -217,6 +217,7 @@ class Parser(argparse.ArgumentParser):
     """A parser that reports an error in one line, without the usage before it; its verbs' parsers do the same."""
 
     verbs: Any = None
+    _hint = ""
 
     def add_subparsers(self, **options: Any) -> Any:
         """Do as argparse does, and keep what it returns."""
@@ -247,17 +248,38 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Leave with the exit code for bad input."""
-        self.exit(BAD_INPUT, f"{self.prog}: {message}; {self.hint() or f'see {self.prog} --help'}\n")
+        self.exit(BAD_INPUT, f"{self.prog}: {message}; {self._hint or f'see {self.prog} --help'}\n")
 
-    def hint(self) -> str:
-        """Return what was meant instead; nothing where that is not known."""
-        return ""
+    def format_help(self) -> str:
+        """Return the help, without the verbs that are for programs."""
+        if self.verbs is None:
+            return super().format_help()
+        from kvmha.cli.offered_verbs import list_offered
+
+        listed = self.verbs._choices_actions
+        self.verbs._choices_actions = list_offered(self, self.verbs)
+        try:
+            return super().format_help()
+        finally:
+            self.verbs._choices_actions = listed
+
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        """Do as argparse does, but refuse an unknown verb with the one that was meant, or else with those offered."""
+        if action is not self.verbs or value in self.verbs.choices:
+            super()._check_value(action, value)
+            return
+        from kvmha.cli.offered_verbs import format_hint, list_offered
+
+        offered = [choice.dest for choice in list_offered(self, self.verbs)]
+        parent = self.prog.partition(" ")[2]
+        self._hint = format_hint(parent, value, offered, _list_verbs(with_subverbs=not parent))
+        choices = "" if self._hint else f" (choose from {', '.join(offered or self.verbs.choices)})"
+        # Another node knows an older kvmha by these words of argparse.
+        raise argparse.ArgumentError(action, f"invalid choice: {value!r}{choices}")
 
 
 class _MainParser(Parser):
     """The parser of kvmha itself, for the verb that these arguments begin with."""
-
-    verb = ""
 
     def format_help(self) -> str:
         """Return the help with the verbs in groups."""
@@ -273,25 +295,16 @@ class _MainParser(Parser):
         formatter.add_text(f"Add {DEBUG} to {DEBUG_HELP}.")
         return formatter.format_help()
 
-    def hint(self) -> str:
-        """Return the verb that has a verb of that name below it, as for ``kvmha check``."""
-        if not self.verb or self.verb in VERBS:
-            return ""
-        subparsers = Parser().add_subparsers()
-        add_verbs(subparsers, WITH_SUBVERBS)
-        parents = [name for name, parser in subparsers.choices.items() if self.verb in parser.verbs.choices]
-        return f"did you mean {' or '.join(f'kvmha {name} {self.verb}' for name in parents)}?" if parents else ""
-
 
 def make_parser(argv: list[str]) -> argparse.ArgumentParser:
     """Return a parser for these arguments; of the verbs, only the one that is asked for is imported."""
     parser = _MainParser(prog="kvmha", description=kvmha.__doc__)
-    parser.verb = next((argument for argument in argv if not argument.startswith("-")), "")
+    asked = next((argument for argument in argv if not argument.startswith("-")), "")
     parser.add_argument("--version", action="version", version=f"kvmha {kvmha.__version__}")
     parser.add_argument(DEBUG, action="store_true", default=argparse.SUPPRESS, help=DEBUG_HELP)
     subparsers = parser.add_subparsers(title="verbs", metavar="VERB", required=True, parser_class=Parser)
-    if parser.verb in VERBS:
-        add_verbs(subparsers, [parser.verb])
+    if asked in VERBS:
+        add_verbs(subparsers, [asked])
     else:
         # To list the verbs, or to refuse another word, argparse needs no more than their names.
         for verb, text in VERBS.items():
@@ -305,6 +318,18 @@ def add_verbs(subparsers: Any, verbs: Iterable[str]) -> None:
         name = verb.replace("-", "_")
         room = "kvmha.cli.arguments" if importlib.util.find_spec(f"kvmha.cli.arguments.{name}") else "kvmha.cli"
         importlib.import_module(f"{room}.{name}").add(subparsers)
+
+
+def _list_verbs(*, with_subverbs: bool) -> dict[str, list[str]]:
+    """Return the verbs; with those below them only if that is worth importing them."""
+    from kvmha.cli.offered_verbs import list_offered
+
+    subparsers = Parser(prog="kvmha").add_subparsers()
+    add_verbs(subparsers, WITH_SUBVERBS if with_subverbs else ())
+    verbs: dict[str, list[str]] = {verb: [] for verb in VERBS}
+    for verb, parser in subparsers.choices.items():
+        verbs[verb] = [choice.dest for choice in list_offered(parser, parser.verbs)]
+    return verbs
 
 
 def _print_error(message: str, code: int) -> int:

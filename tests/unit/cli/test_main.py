@@ -14,8 +14,10 @@ import pytest
 import kvmha
 from kvmha.cli import install_agents
 from kvmha.cli.main import GROUPS, VERBS, WITH_SUBVERBS, Parser, add_verbs, main, make_parser
+from kvmha.cli.offered_verbs import FOR_PROGRAMS, MEANT
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout, Completed
+from tests.fakes import FakeHost
 
 if TYPE_CHECKING:
     from pytest_mock import MockerFixture
@@ -206,15 +208,46 @@ def test_a_reader_that_leaves_early_costs_no_traceback(words: list[str], checkou
 
 
 @pytest.mark.parametrize(
-    ("verb", "meant"),
+    ("typed", "meant"),
     [
         ("check", "cluster check or kvmha host check"),
         ("apply", "cluster apply"),
         ("plan", "drill plan or kvmha update plan"),
+        ("watch", "site watch"),
+        ("stauts", "status"),
+        ("guest migrate", "migrate"),
+        ("guest snapshot", "snapshot create"),
+        ("guest backup", "backup run"),
+        ("guest shutdown", "guest stop"),
+        ("guest strat", "guest start"),
+        ("node drain", "drain"),
+        ("node undrain", "undrain"),
+        ("host drain", "drain"),
+        ("cluster status", "status"),
     ],
 )
-def test_a_verb_below_a_verb_is_found(verb: str, meant: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_verb_that_was_meant_is_named(typed: str, meant: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as left:
-        main([verb, "x"])
+        main([*typed.split(), "x"])
     assert left.value.code == 2
     assert capsys.readouterr().err.endswith(f"; did you mean kvmha {meant}?\n")
+
+
+def test_each_hint_leads_from_no_verb_to_one() -> None:
+    subparsers = Parser().add_subparsers()
+    add_verbs(subparsers, WITH_SUBVERBS)
+    known = {*VERBS, *(f"{verb} {word}" for verb, added in subparsers.choices.items() for word in added.verbs.choices)}
+    assert not known & MEANT.keys()
+    assert {words for meant in MEANT.values() for words in meant} <= known
+
+
+@pytest.mark.parametrize("words", FOR_PROGRAMS)
+def test_a_verb_for_programs_works_and_is_not_offered(words: str, capsys: pytest.CaptureFixture[str]) -> None:
+    _, verb, hidden = words.split()
+    assert make_parser([verb]).parse_args([verb, hidden]).handler
+    assert main(["--complete", verb, ""], FakeHost()) == 0
+    assert hidden not in capsys.readouterr().out.split()
+    for asked, listed in (("--help", f"\n    {hidden} "), ("xyz", hidden)):
+        with pytest.raises(SystemExit):
+            main([verb, asked])
+        assert listed not in "".join(capsys.readouterr())
