@@ -265,7 +265,8 @@ class Parser(argparse.ArgumentParser):
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         """Do as argparse does, but refuse an unknown verb with the one that was meant, or else with those offered."""
-        if action is not self.verbs or value in self.verbs.choices:
+        names = self.verbs.choices if self.verbs is not None else {}
+        if action is not self.verbs or value in names:
             super()._check_value(action, value)
             return
         from kvmha.cli.offered_verbs import format_hint, list_offered
@@ -273,7 +274,7 @@ class Parser(argparse.ArgumentParser):
         offered = [choice.dest for choice in list_offered(self, self.verbs)]
         parent = self.prog.partition(" ")[2]
         self._hint = format_hint(parent, value, offered, _list_verbs(with_subverbs=not parent))
-        choices = "" if self._hint else f" (choose from {', '.join(offered or self.verbs.choices)})"
+        choices = "" if self._hint else f" (choose from {', '.join(offered or names)})"
         # Another node knows an older kvmha by these words of argparse.
         raise argparse.ArgumentError(action, f"invalid choice: {value!r}{choices}")
 

@@ -27,8 +27,8 @@ from kvmha.tools.qemu import qemu_process
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from kvmha.cluster.description.backup_settings import BackupSettings
     from kvmha.host import Host
+    from kvmha.policy.backup_plan import BackupSettings
     from kvmha.policy.backup_records import ProofRecord
     from kvmha.tools.restic import Restic
 
