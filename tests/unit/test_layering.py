@@ -392,6 +392,13 @@ def test_the_command_line_keeps_to_arguments_and_printing(checkout: Path) -> Non
     assert {name: work for name in trees if room(name) == "cli" and (work := calls(trees[name]) & WORK)} == {}
 
 
+def test_the_command_line_opens_no_frame(checkout: Path) -> None:
+    trees = modules(checkout / "kvmha")
+    frames = {"operate", "record_task", "record_repairs"}
+    called = {name: {call.rpartition(".")[2] for call in calls(trees[name])} for name in trees if room(name) == "cli"}
+    assert [name for name in called if called[name] & frames] == []
+
+
 def test_there_is_one_way_to_another_node(checkout: Path) -> None:
     trees = modules(checkout / "kvmha")
     assert [name for name, tree in trees.items() if calls(tree) & {"ssh.argv", "RemoteHost"}] == ["kvmha.nodes.access"]

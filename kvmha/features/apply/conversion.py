@@ -155,10 +155,10 @@ def _node_errors(host: Host, status: ClusterStatus) -> Iterator[str]:
 
 def _has_hook(host: Host, here: str, node: str) -> bool:
     """Ask a node whose report is older than its upgrade."""
+    # Without --dry-run the node would publish its answer too.
+    question = ("kvmha", "cluster", "facts", "--node", node, "--format", "2", "--dry-run")
     try:
-        facts = NodeAccess(host, here).query_json(
-            node, "kvmha", "cluster", "facts", "--node", node, "--format", "2", timeout=QUERY_TIMEOUT_S
-        )
+        facts = NodeAccess(host, here).query_json(node, *question, timeout=QUERY_TIMEOUT_S)
     except (CommandError, UserError):
         return False
     return isinstance(facts, dict) and facts.get("has_libvirt_hook") is True

@@ -58,7 +58,7 @@ def revert_orphaned(access: NodeAccess, *, is_confirmed: bool = False) -> tuple[
             undone = () if is_old and drill.made_by == AT_NODE else revert.revert_fault(access, order)
             revert.clean_up_failures(access, order)
         except (CommandError, OSError) as error:
-            raise UserError(f"drill {name}: cannot revert: {error} (try again)") from None
+            raise _cannot_revert(name, error) from None
         drill_store.record_reverted(host, record)
         if "outcome" not in record:
             drill_store.log_event(name, order, "has ended: its process died")
@@ -71,10 +71,18 @@ def revert_orphaned(access: NodeAccess, *, is_confirmed: bool = False) -> tuple[
 def describe_orphaned(host: Host, *, is_confirmed: bool = False) -> tuple[str, ...]:
     """Return a sentence on each drill that ``revert_orphaned`` would revert. Raises TooOld, UserError."""
     records = drill_store.find_unfinished(host)
-    if not is_confirmed:
-        for record in records:
+    for record in records:
+        if not is_confirmed:
             _check_age(host, record)
+        try:
+            revert.check_revert(host, drill_store.parse_order(record["order"]))
+        except CommandError as error:
+            raise _cannot_revert(str(record["id"]), error) from None
     return tuple(f"drill {record['id']}: would be reverted" for record in records)
+
+
+def _cannot_revert(name: str, error: Exception) -> UserError:
+    return UserError(f"drill {name}: cannot revert: {error} (try again)")
 
 
 def try_revert_orphaned(host: Host) -> tuple[str, ...]:

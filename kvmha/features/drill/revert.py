@@ -187,10 +187,20 @@ def _leave_standby(access: NodeAccess, name: str) -> tuple[str, ...]:
     if is_standby:
         access.host.run(*argv, timeout=CLUSTER_TIMEOUT_S)
         status = crm_mon.query(access.host, timeout=CLUSTER_TIMEOUT_S)
+    _check_majority(status, name)
+    return (f"{name} has left standby",) if is_standby else ()
+
+
+def check_revert(host: Host, order: DrillOrder) -> None:
+    """Raise CommandError if it is known beforehand that ``revert_fault`` would fail."""
+    if order.drill == DRAIN:
+        _check_majority(crm_mon.query(host, timeout=CLUSTER_TIMEOUT_S), order.node)
+
+
+def _check_majority(status: crm_mon.ClusterStatus | None, name: str) -> None:
     # A node that is cut off reads and changes only its own copy, which is lost when it is fenced.
     if status is not None and not status.has_majority:
         raise CommandError((f"{name}:",), "may still be in standby: the node that runs the drill has no majority")
-    return (f"{name} has left standby",) if is_standby else ()
 
 
 def _revert_on_node(access: NodeAccess, order: DrillOrder, node: str, *, is_fenced: bool) -> tuple[str, ...]:
