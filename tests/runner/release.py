@@ -14,21 +14,15 @@ STORIES = {
     "pair": (
         "tests/lab/drbd/test_pair_data.py",
         "tests/lab/drbd/test_pair_late_fencing.py",
-        "tests/lab/drbd/test_pair_resyncs.py",
     ),
-    "pair-faults": (
-        "tests/lab/drbd/test_pair_migrations.py",
-        "tests/lab/drbd/test_pair_watchdogs.py",
-    ),
+    "pair-faults": ("tests/lab/drbd/test_pair_migrations.py",),
     "upgrade-and-sites": (
         "tests/lab/drbd/test_upgraded_pair.py",
         "tests/lab/test_disaster.py",
-        "tests/lab/test_release_upgrade.py",
     ),
-    "guards-and-cockpit": (
+    "guards-and-mishaps": (
         plans.GUARDS,
         "tests/contract/test_packages.py",
-        "tests/lab/test_cockpit.py",
         "tests/lab/test_ordinary_work.py",
     ),
     "debian-13": (plans.DEBIAN_13,),

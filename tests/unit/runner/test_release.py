@@ -31,9 +31,9 @@ def list_due(tested, checkout):
     ("path", "due"),
     [
         ("docs/drbd.md", []),
-        ("cockpit/main.js", ["verbs", "guards-and-cockpit"]),
+        ("cockpit/main.js", ["verbs"]),
         ("kvmha/resources/drbd/stop.py", ["verbs", "pair", "pair-faults"]),
-        ("tests/lab/drbd/test_pair_watchdogs.py", ["pair-faults"]),
+        ("tests/lab/drbd/test_pair_migrations.py", ["pair-faults"]),
     ],
 )
 def test_a_result_stands_until_something_changes_that_is_mapped_to_its_part(tested, checkout, path, due):
