@@ -57,7 +57,7 @@ def test_damage_is_found_and_repaired_as_the_manual_says(guest, harm):
     guest.check("--all --full")
     page = (CHECKOUT / "docs/backup.md").read_text()
     (find,) = re.findall(r"^ +(restic check .*)$", page.partition("## Repair a repository")[2], re.MULTILINE)
-    ids = guest.sh(f"export RESTIC_REPOSITORY=repository RESTIC_PASSWORD_FILE=password\n{find}").split()
+    ids = guest.sh(f"export HOME=$PWD RESTIC_REPOSITORY=repository RESTIC_PASSWORD_FILE=password\n{find}").split()
     assert guest.backups()[-1]["id"] not in ids
     if ids:
         guest.kvmha(f"remove web1 {' '.join(ids)} --confirm web1")

@@ -137,6 +137,8 @@ def run_recipe(guest, backup):
     )
     script = script.format(**backup, size=backup["data"].get("vda", backup["disks"]["vda"]))
     env = {"RESTIC_REPOSITORY": f"{FOLDER}/repository", "RESTIC_PASSWORD_FILE": f"{FOLDER}/password"}
+    # Each shell of a person has it, and restic 0.19 fails without a place for its cache.
+    env["HOME"] = str(FOLDER)
     guest.sh("rm -rf web1")
     return guest.node.run("bash", "-ec", f"cd {FOLDER}\n{script}", env=env, timeout=120, ok=None).rc
 

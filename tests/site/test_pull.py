@@ -78,7 +78,7 @@ def test_the_repository_is_made_once_and_cuts_files_as_that_of_the_home(sites):
     assert not (sites.folder / "copy").exists()
     assert "the repository was created" in sites.pull()
     polynomials = sites.sh(
-        "for each in copy repository; do restic -r $each -p password cat config | grep chunker; done"
+        "for each in copy repository; do restic -r $each -p password --no-cache cat config | grep chunker; done"
     )
     assert len(set(polynomials.splitlines())) == 1
     sites.kvmha("site forget web1 --confirm web1")
