@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 
-PYTHON = "/usr/bin/python3"
+PYTHON = os.path.realpath(sys.executable)
+"""What runs the agents: the tests' own Python, without its virtual environment."""
+
 CHECKOUT = Path(__file__).resolve().parents[2]
 
 

@@ -9,12 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.contract.namespaces import PYTHON
 from tests.unit.resources.virtual_domain.calls import WRONG_GUEST
 
-PYTHON = "/usr/bin/python3"
 AGENTS = Path(__file__).resolve().parents[2] / "agents"
 
-pytestmark = pytest.mark.skipif(not os.access(PYTHON, os.X_OK), reason=f"needs {PYTHON}, which runs the agents")
 needs_root = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("ip") or not shutil.which("unshare"),
     reason="needs root, ip(8) and unshare(1) for a network namespace of its own",

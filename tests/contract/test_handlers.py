@@ -7,6 +7,8 @@ import subprocess
 
 import pytest
 
+from tests.contract.namespaces import PYTHON
+
 ENVIRON = {"PATH": "/sbin:/usr/sbin:/bin:/usr/bin", "HOME": "/", "TERM": "linux"}
 """What the kernel gives drbdadm, and drbdadm its handlers (recorded with 8.4.11)."""
 
@@ -27,7 +29,7 @@ def test_an_installed_handler_takes_the_library_of_the_agents(checkout, tmp_path
         f"import runpy, sys; sys.argv = [{str(copy)!r}]\ntry: runpy.run_path({str(copy)!r})\nexcept ImportError: pass\n"
     )
     script += "print(sys.path[0])"
-    done = subprocess.run(["python3", "-IS", "-c", script], env=ENVIRON, capture_output=True, timeout=30, check=True)
+    done = subprocess.run([PYTHON, "-IS", "-c", script], env=ENVIRON, capture_output=True, timeout=30, check=True)
     assert done.stdout.decode().strip() == "/usr/lib/ocf/lib/kvmha"
 
 

@@ -9,7 +9,8 @@ import time
 
 import pytest
 
-PYTHON = "/usr/bin/python3"
+from tests.contract.namespaces import PYTHON
+
 HEAVY = {
     "dataclasses",
     "typing",
@@ -49,6 +50,9 @@ OF_A_REPLICA = {
     "kvmha.resources", "kvmha.resources.drbd", "kvmha.resources.drbd.params", "kvmha.resources.drbd.replica_state",
     "kvmha.resources.drbd.lasting_file", "kvmha.resources.drbd.peer_data_store", "kvmha.resources.drbd.promotion_score",
 }  # fmt: skip
+FOR_SYSTEM_CALLS = set() if hasattr(os, "pidfd_open") else {"kvmha.system_calls", "os"}
+"""What a monitor has to load on a Python that was built without this call. That of a distribution has it."""
+
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 
 # The agent's own file is run as Pacemaker runs it. It leaves by os._exit, so the modules are told from there.
@@ -67,8 +71,6 @@ with open(agent) as file:
 exec(compile(text, agent, "exec"), {"__name__": "__main__", "__file__": agent})
 """
 
-pytestmark = pytest.mark.skipif(not os.access(PYTHON, os.X_OK), reason=f"needs {PYTHON}, which runs the agents")
-
 
 def modules_of(agent, params, setup="", before=()):
     """Return the exit code of a recurring monitor and the modules that it had loaded at its end."""
@@ -84,7 +86,7 @@ def modules_of(agent, params, setup="", before=()):
     assert done.stdout, done.stderr
     code, *modules = done.stdout.split()
     assert done.stderr == "", "a healthy monitor is silent"
-    return int(code), set(modules)
+    return int(code), set(modules) - FOR_SYSTEM_CALLS
 
 
 @pytest.fixture

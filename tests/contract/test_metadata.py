@@ -13,9 +13,9 @@ from kvmha.resources.drbd import DRBD
 from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.resources.floating_ip import FloatingIP
 from kvmha.resources.virtual_domain import VirtualDomain
+from tests.contract.namespaces import PYTHON
 
 AGENTS = {"VirtualDomain": VirtualDomain, "FloatingIP": FloatingIP, "DRBD": DRBD, "DRBDPrimary": DRBDPrimary}
-PYTHON = "/usr/bin/python3"
 
 # The schemas are not ours to ship. They come with the packages of Debian: on this machine, or in an image of the lab.
 IMAGES = sorted(Path("/var/cache/kvmha/lab").glob("*/root"))
@@ -26,8 +26,6 @@ PACKAGE_OF = {
     "usr/share/pacemaker/ocf-ra-1.1.rng": "pacemaker-cli-utils",
     "usr/share/resource-agents/ra-api-1.dtd": "resource-agents",
 }
-
-needs_python = pytest.mark.skipif(not os.access(PYTHON, os.X_OK), reason=f"needs {PYTHON}, which runs the agents")
 
 
 def schema(*paths):
@@ -72,7 +70,6 @@ def _nobody_can_read(file):
     return all(folder.stat().st_mode & 0o001 for folder in file.parents)
 
 
-@needs_python
 def test_it_is_the_same_whatever_the_path_and_the_caller(agent, document):
     file = Path(__file__).resolve().parents[2] / "agents" / agent
     for environ in (
@@ -85,7 +82,6 @@ def test_it_is_the_same_whatever_the_path_and_the_caller(agent, document):
         assert done.stdout == document
 
 
-@needs_python
 def test_pacemaker_gets_the_same_without_the_declarations_for_which_it_logs_errors(agent, document):
     file = Path(__file__).resolve().parents[2] / "agents" / agent
     argv = [PYTHON, "-B", "-IS", str(file), "meta-data"]
@@ -94,12 +90,10 @@ def test_pacemaker_gets_the_same_without_the_declarations_for_which_it_logs_erro
     assert ElementTree.canonicalize(done.stdout) == ElementTree.canonicalize(document)
 
 
-@needs_python
 def test_it_is_ascii_and_well_formed(agent, document):
     assert ElementTree.fromstring(document.decode("ascii")).get("name") == agent
 
 
-@needs_python
 @pytest.mark.parametrize(
     "paths",
     [
@@ -117,7 +111,6 @@ def test_it_satisfies_the_schema_of_ocf_1_1(document, paths):
     assert not relaxng.validate(tree), "the schema lets anything pass"
 
 
-@needs_python
 def test_it_satisfies_the_dtd_of_ocf_tester(document, tmp_path):
     etree = pytest.importorskip("lxml.etree", reason="needs lxml to read a DTD")
     (tmp_path / "ra-api-1.dtd").write_bytes(schema("usr/share/resource-agents/ra-api-1.dtd").read_bytes())
@@ -131,7 +124,6 @@ def test_it_satisfies_the_dtd_of_ocf_tester(document, tmp_path):
         etree.parse(str(file), etree.XMLParser(dtd_validation=True, load_dtd=True, no_network=True))
 
 
-@needs_python
 def test_every_parameter_is_explained(document):
     for parameter in ElementTree.fromstring(document).iter("parameter"):
         short = parameter.findtext("shortdesc")
@@ -143,7 +135,6 @@ def test_every_parameter_is_explained(document):
         assert "  " not in long, parameter.get("name")
 
 
-@needs_python
 def test_every_default_is_a_value_of_its_parameter(agent, document):
     for parameter in AGENTS[agent].params:
         if parameter.default:
@@ -154,7 +145,6 @@ def test_every_default_is_a_value_of_its_parameter(agent, document):
     assert len(set(names)) == len(names)
 
 
-@needs_python
 def test_every_advertised_action_is_a_method_and_the_obligatory_ones_are_there(agent, document):
     actions = {action.get("name") for action in ElementTree.fromstring(document).iter("action")}
     assert {"start", "stop", "monitor", "meta-data", "validate-all", "reload-agent"} <= actions

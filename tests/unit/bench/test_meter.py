@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 import time
 from pathlib import Path
 
@@ -13,6 +12,9 @@ import pytest
 from tests.bench.meter import LINGER
 
 METER = Path(__file__).resolve().parents[2] / "bench" / "meter.py"
+NODE_PYTHON = "/usr/bin/python3"
+"""The meter runs only in nodes. Unlike Debian's Python, that of conda-forge has no os.pidfd_open."""
+
 ENV = {"PATH": "/usr/bin:/bin"}
 BURN = "import time\nwhile time.process_time() < 0.2: pass"
 
@@ -21,7 +23,7 @@ def measure(*argv, how, timeout=20.0):
     """Run one command under the meter, as a program of its own, and return what it says."""
     job = {"argv": argv, "env": ENV, "timeout": timeout, "how": how}
     done = subprocess.run(
-        [sys.executable, "-IS", str(METER)], input=json.dumps([job]), capture_output=True, text=True, timeout=60,
+        [NODE_PYTHON, "-IS", str(METER)], input=json.dumps([job]), capture_output=True, text=True, timeout=60,
         check=True,
     )  # fmt: skip
     return json.loads(done.stdout)[0]

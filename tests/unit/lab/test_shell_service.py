@@ -33,7 +33,8 @@ def port():
     with socket.create_server((ADDRESS, 0)) as free:
         port = free.getsockname()[1]
     folder = os.path.dirname(shell_service.__file__)
-    argv = [sys.executable, "-IS", "-c", START, folder, str(port), INTERFACE]
+    # With Debian's Python, as there: that of conda-forge has no os.pidfd_open.
+    argv = ["/usr/bin/python3", "-IS", "-c", START, folder, str(port), INTERFACE]
     with subprocess.Popen(argv) as service:
         yield port
         service.kill()
