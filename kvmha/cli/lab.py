@@ -44,7 +44,7 @@ def add(subparsers: Subparsers) -> None:
 def _add_up(verbs: Subparsers) -> None:
     up = _add_verb(verbs, "up", _up, "create the lab and its cluster; repair a lab that exists")
     up.add_argument("--nodes", type=int, help="2 or 3 nodes (default: 3; 2 with --nfs)")
-    up.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm or trixie")
+    up.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm, trixie or forky")
     up.add_argument(
         "--kernel",
         help="what the nodes run on: container (this machine's kernel, the default), uml (a kernel of their own by "
@@ -94,7 +94,7 @@ def _add_images(verbs: Subparsers) -> None:
     """Add the verbs that make only what a lab, or machines by hand, are made of."""
     help_text = "build the nodes' image (up does so if it is missing)"
     verb = verbs.add_parser("image", help=help_text, description=f"{help_text[0].upper()}{help_text[1:]}.")
-    verb.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm or trixie")
+    verb.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm, trixie or forky")
     verb.set_defaults(handler=_image)
     help_text = "build the box for virtual machines (up --vagrant does so if it is missing)"
     verb = verbs.add_parser("box", help=help_text, description=f"{help_text[0].upper()}{help_text[1:]}.")

@@ -27,7 +27,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     )
     parser.add_argument("--name", default="demo", help="name of the lab (default: demo)")
     parser.add_argument("--nodes", type=int, default=3, help="2 or 3 nodes (default: 3)")
-    parser.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm or trixie")
+    parser.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm, trixie or forky")
     parser.add_argument(
         "--package",
         metavar="FILE",

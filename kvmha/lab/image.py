@@ -7,6 +7,7 @@ the next build.
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 import shutil
@@ -28,6 +29,11 @@ if TYPE_CHECKING:
 
 IMAGE_SPACE = 3 * GIB
 BUILD_TIMEOUT_S = 1800.0
+
+KERNEL_FILES = ("boot/vmlinuz-*", "usr/lib/modules/*/vmlinuz")
+"""Where a package has its kernel: up to Debian 13, and later."""
+
+APT_DATE_OPTIONS = ("Acquire::Check-Valid-Until", "Acquire::Check-Date")
 
 
 class Image(Record):
@@ -125,7 +131,7 @@ def _build_image(host: Host, image: Image, progress: Progress) -> None:
     shutil.rmtree(draft.folder, ignore_errors=True)
     os.makedirs(draft.folder)
     try:
-        host.write(f"{draft.folder}/customize", image_packages.customize_script(), mode=0o755)
+        host.write(f"{draft.folder}/customize", image_packages.customize_script(image.suite), mode=0o755)
         _bootstrap(host, draft, log, progress)
         progress("image", "setting up")
         for path, text in image_packages.FILES.items():
@@ -150,7 +156,7 @@ def _remove_old_images(host: Host, image: Image) -> None:
 
 
 def _bootstrap(host: Host, draft: Image, log: str, progress: Progress) -> None:
-    argv = image_packages.mmdebstrap_argv(draft.suite, draft.root, f"{draft.folder}/customize")
+    argv = image_packages.mmdebstrap_argv(draft.suite, draft.root, f"{draft.folder}/customize", read_apt_options(host))
     reader = ProgressReader()
     with open(log, "w", encoding="utf-8") as file:
 
@@ -209,11 +215,11 @@ def _extract_guest_kernel(draft: Image) -> None:
     """Keep of the unpacked kernel package what guests need: the kernel and a few modules, numbered as they load."""
     unpacked = f"{draft.root}/var/lib/kvmha/kernel"
     os.makedirs(f"{draft.guest}/modules")
-    kernels = [name for name in os.listdir(f"{unpacked}/boot") if name.startswith("vmlinuz-")]
-    shutil.move(f"{unpacked}/boot/{kernels[0]}", f"{draft.guest}/vmlinuz")
+    kernels = [path for pattern in KERNEL_FILES for path in glob.glob(f"{glob.escape(unpacked)}/{pattern}")]
     folder = initramfs.module_folder(unpacked)
-    if folder is None:
-        raise LabError(f"the kernel package of {draft.suite} has no folder of modules")
+    if not kernels or folder is None:
+        raise LabError(f"the kernel package of {draft.suite} has no {'folder of modules' if kernels else 'vmlinuz'}")
+    shutil.move(kernels[0], f"{draft.guest}/vmlinuz")
     for number, (name, content) in enumerate(initramfs.modules(folder, image_packages.GUEST_MODULES)):
         with open(f"{draft.guest}/modules/{number:02d}-{name}", "wb") as file:
             file.write(content)
@@ -236,3 +242,14 @@ def proxies() -> dict[str, str]:
     """Return the variables by which apt learns of a proxy."""
     names = ("http_proxy", "https_proxy", "no_proxy")
     return {name: os.environ[name] for name in names if name in os.environ}
+
+
+def read_apt_options(host: Host) -> tuple[str, ...]:
+    """Return the lines by which this machine's apt accepts old package lists; by default there are none.
+
+    The lists of Debian testing expire after a week, so a frozen mirror needs them. mmdebstrap does not read them.
+    """
+    if host.which("apt-config") is None:
+        return ()
+    done = host.run("apt-config", "dump", "--format", '%f "%v";%n', *APT_DATE_OPTIONS, timeout=30.0)
+    return tuple(done.out.splitlines())

@@ -42,8 +42,10 @@ GUEST_MODULES = ("virtio_pci", "virtio_net", "button", "evdev", "virtio_blk", "v
 """What the lab's guest needs of its kernel: its network, the power button as something that can be read, a disk,
 the channel of the guest agent, and the panic device."""
 
-REPLACEMENTS = {"trixie": {"fence-agents": ("fence-agents-ipmilan", "fence-agents-redfish", "fence-agents-apc-snmp")}}
-"""Debian 13 has a package per agent, and the one for all of them brings a gigabyte for the clouds."""
+SINGLE_AGENTS = {"fence-agents": ("fence-agents-ipmilan", "fence-agents-redfish", "fence-agents-apc-snmp")}
+"""Since Debian 13 each agent has a package, and the one for all of them brings a gigabyte for the clouds."""
+
+REPLACEMENTS = {"trixie": SINGLE_AGENTS, "forky": SINGLE_AGENTS}
 
 DPKG_OPTIONS = (
     "force-unsafe-io",
@@ -137,9 +139,7 @@ echo 'hacluster:{password}' | chpasswd
 cd /var/lib
 mkdir -p kvmha/kernel
 kernel=$(apt-cache depends linux-image-cloud-amd64 | sed -n 's/.*Depends: \\(linux-image-[0-9].*\\)/\\1/p')
-apt-get download -o APT::Sandbox::User=root "$kernel"
-dpkg-deb -x linux-image-*.deb kvmha/kernel
-rm linux-image-*.deb
+{unpack_kernel}
 # A kernel that runs as a process of the machine, for nodes that need one of their own.
 if apt-cache show user-mode-linux > /dev/null 2>&1; then
     mkdir -p kvmha/uml
@@ -150,6 +150,19 @@ fi
 END
 """
 
+UNPACK_KERNEL = """\
+apt-get download -o APT::Sandbox::User=root "$kernel"
+dpkg-deb -x linux-image-*.deb kvmha/kernel
+rm linux-image-*.deb"""
+
+UNPACK_SPLIT_KERNEL = """\
+for part in binary modules; do
+    apt-get download -o APT::Sandbox::User=root "linux-$part-${kernel#linux-image-}"
+    dpkg-deb -x linux-$part-*.deb kvmha/kernel
+    rm linux-$part-*.deb
+done"""
+"""After Debian 13, linux-image-VERSION is empty and depends on these two."""
+
 
 def node_packages(suite: str) -> tuple[str, ...]:
     """Return the packages of a node, by their names in that release."""
@@ -157,12 +170,17 @@ def node_packages(suite: str) -> tuple[str, ...]:
     return tuple(name for package in PACKAGES for name in instead.get(package, (package,)))
 
 
-def customize_script() -> str:
+def customize_script(suite: str) -> str:
     """Return the script that sets the image up and unpacks the guests' kernel and that of nodes to /var/lib/kvmha."""
-    return CUSTOMIZE.format(disabled=" ".join(DISABLED), masked=" ".join(MASKED), password=HACLUSTER_PASSWORD)
+    return CUSTOMIZE.format(
+        disabled=" ".join(DISABLED),
+        masked=" ".join(MASKED),
+        password=HACLUSTER_PASSWORD,
+        unpack_kernel=UNPACK_KERNEL if suite in ("bookworm", "trixie") else UNPACK_SPLIT_KERNEL,
+    )
 
 
-def mmdebstrap_argv(suite: str, folder: str, customize: str) -> tuple[str, ...]:
+def mmdebstrap_argv(suite: str, folder: str, customize: str, apt_options: tuple[str, ...] = ()) -> tuple[str, ...]:
     """Return the command that makes an image's root in ``folder``; ``customize`` is the path of the script."""
     packages = ",".join(node_packages(suite))
     return (
@@ -174,6 +192,7 @@ def mmdebstrap_argv(suite: str, folder: str, customize: str) -> tuple[str, ...]:
         "--format=directory",
         f"--include={packages}",
         *(f"--dpkgopt={option}" for option in DPKG_OPTIONS),
+        *(f"--aptopt={option}" for option in apt_options),
         f"--customize-hook={customize}",
         suite,
         folder,
@@ -184,7 +203,8 @@ def image_hash(suite: str) -> str:
     """Return twelve characters that differ when the image would."""
     import hashlib
 
-    parts = (*mmdebstrap_argv(suite, "", ""), customize_script(), *(f"{path}\n{text}" for path, text in FILES.items()))
+    parts = (*mmdebstrap_argv(suite, "", ""), customize_script(suite))
+    parts += tuple(f"{path}\n{text}" for path, text in FILES.items())
     parts += GUEST_MODULES
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:12]
 

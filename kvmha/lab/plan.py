@@ -15,7 +15,7 @@ from kvmha.record import Record
 if TYPE_CHECKING:
     pass
 
-SUITES = ("bookworm", "trixie")
+SUITES = ("bookworm", "trixie", "forky")
 CONTAINER = "container"
 UML = "uml"
 VAGRANT = "vagrant"

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 def add_lab_options(parser: argparse.ArgumentParser) -> None:
     """Add the options about the lab and about what is printed."""
-    parser.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm or trixie")
+    parser.add_argument("--suite", default="bookworm", help="Debian release of the nodes: bookworm, trixie or forky")
     parser.add_argument("--name", default="bench", help="name of the lab (default: bench); one that is up is used")
     parser.add_argument("--keep", action="store_true", help="leave every lab up")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from kvmha.host import Host
-from kvmha.lab import image_packages, initramfs, kvmha_package
+from kvmha.lab import image, image_packages, initramfs, kvmha_package
 from kvmha.lab.image import ProgressReader, disk_space_error
 from kvmha.lab.lock import Lock
 from kvmha.lab.plan import LabError
@@ -81,6 +81,35 @@ def test_a_kernel_package_without_modules_is_told_from_one_with_none_wanted(tmp_
 def test_a_packed_module_is_unpacked(tmp_path):
     (tmp_path / "a.ko.xz").write_bytes(lzma.compress(b"\0depends=\0"))
     assert initramfs.modules(str(tmp_path), ["a"]) == [("a.ko", b"\0depends=\0")]
+
+
+@pytest.mark.parametrize("kernel", ["boot/vmlinuz-6.12.9", "usr/lib/modules/7.2.12/vmlinuz"])
+def test_the_kernel_is_found_where_debian_13_and_testing_have_it(tmp_path, kernel):
+    draft = image.Image(suite="forky", folder=str(tmp_path))
+    unpacked = tmp_path / "root/var/lib/kvmha/kernel"
+    (unpacked / "usr/lib/modules").mkdir(parents=True)
+    (unpacked / kernel).parent.mkdir()
+    (unpacked / kernel).write_text("kernel")
+    image._extract_guest_kernel(draft)
+    assert (tmp_path / "guest/vmlinuz").read_text() == "kernel"
+
+
+def test_an_empty_kernel_package_is_named(tmp_path):
+    with pytest.raises(LabError, match="the kernel package of forky has no vmlinuz"):
+        image._extract_guest_kernel(image.Image(suite="forky", folder=str(tmp_path)))
+
+
+@pytest.mark.parametrize("lines", [(), ('Acquire::Check-Valid-Until "false";',)])
+def test_old_package_lists_are_accepted_only_if_the_machine_accepts_them(tmp_path, lines):
+    class OwnSettings(Host):
+        def run(self, *argv, **options):
+            return super().run(*argv, env={"APT_CONFIG": f"{tmp_path}/apt.conf"}, **options)
+
+    own = (f'Dir::Etc "{tmp_path}";', 'Acquire::AllowInsecureRepositories "true";')
+    (tmp_path / "apt.conf").write_text("\n".join((*own, *lines)))
+    if shutil.which("apt-config") is None:
+        pytest.skip("apt-config is not installed")
+    assert image.read_apt_options(OwnSettings()) == lines
 
 
 def test_suites_have_images_of_their_own():
