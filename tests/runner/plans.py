@@ -84,6 +84,7 @@ PACKAGE = Stage("package", ("./dev", "deb"))
 # Whichever test needs it first waits for it.
 IMAGE = Stage("image", (sys.executable, "-m", "kvmha", "lab", "image", "--suite", "bookworm"))
 IMAGE_13 = Stage("debian-13-image", (*IMAGE.argv[:-1], "trixie"))
+IMAGE_TESTING = Stage("debian-testing-image", (*IMAGE.argv[:-1], "forky"))
 
 
 def kind_of(file):
@@ -188,6 +189,20 @@ def plan_all(files):
     """Return the run of all tests of these files."""
     others = _arrange([file for file in files if file != DEBIAN_13], ALL, "", ("-p", "tests.runner.seconds"))
     return [[[IMAGE], [PACKAGE]], *others, *(_plan_debian_13() if DEBIAN_13 in files else ())]
+
+
+def plan_python(version):
+    """Return the run of the quick tests on another Python."""
+    install = Stage("python", ("./dev", "python", version))
+    argv = ("./dev", "test", "--python", version, "--strict-skips", "-m", "quick and not in_node and not system")
+    return [[[install, Stage("quick", argv, is_unprivileged=True)]]]
+
+
+def plan_debian_testing():
+    """Return the run of the main story on nodes of Debian testing."""
+    story = make_stages([MAIN_STORY], ORDINARY, may_be_empty=False)[CONTAINERS]
+    on_testing = Stage("main-story", ("env", "KVMHA_TEST_SUITE=forky", *story.argv))
+    return [[[IMAGE_TESTING], [PACKAGE]], [[on_testing]]]
 
 
 def _plan_debian_13():

@@ -29,11 +29,23 @@ STORIES = {
 }
 """The other parts, which run the slow tests of their files too. Getting started on the pair is in each run of CI."""
 
-PARTS = (VERBS, *STORIES)
+DEBIAN_TESTING = "debian-testing"
+
+PYTHONS = {f"python-{version}": version for version in ("3.9", "3.10", "3.12", "3.13", "3.14")}
+"""The parts with the quick tests on each other Python. On 3.11, that of Debian 12, they are in the part ``verbs``."""
+
+PARTS = (VERBS, *STORIES, DEBIAN_TESTING, *PYTHONS)
+
+SOURCES = dict.fromkeys((DEBIAN_TESTING, *PYTHONS), ("agents/", "handlers/", "kvmha/", "setup.cfg"))
+"""These parts are about versions and not about a feature, so any change of the code makes them due."""
 
 
 def plan_part(part, files):
     """Return the plan of a part."""
+    if part in PYTHONS:
+        return plans.plan_python(PYTHONS[part])
+    if part == DEBIAN_TESTING:
+        return plans.plan_debian_testing()
     return plans.plan_ordinary(files) if part == VERBS else plans.plan_all(STORIES[part])
 
 
@@ -50,7 +62,7 @@ def find_reason_to_run(checkout, part, files):
     paths = tuple(path for stage in stages for path in plans.list_paths(stage))
     tested = [file for file in files if file.startswith(paths)]
     for path in changes.list_changes(checkout, commit):
-        if changes.select_files([path], tested):
+        if changes.select_files([path], tested) or path.startswith(SOURCES.get(part, ())):
             return f"{path} has changed since {commit}"
     return ""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 
 import pytest
@@ -9,6 +10,8 @@ import pytest
 from tests.runner import changes, parts, plans, release
 
 HOUR_S = 3600
+QUICK_S = 12 * 60
+VERSIONS = [release.DEBIAN_TESTING, *release.PYTHONS]
 
 
 @pytest.fixture
@@ -32,12 +35,13 @@ def list_due(tested, checkout):
     [
         ("docs/drbd.md", []),
         ("cockpit/main.js", ["verbs"]),
-        ("kvmha/resources/drbd/stop.py", ["verbs", "pair", "pair-faults"]),
+        ("kvmha/resources/drbd/stop.py", ["verbs", "pair", "pair-faults", *VERSIONS]),
+        ("setup.cfg", VERSIONS),
         ("tests/lab/drbd/test_pair_migrations.py", ["pair-faults"]),
     ],
 )
 def test_a_result_stands_until_something_changes_that_is_mapped_to_its_part(tested, checkout, path, due):
-    (tested / path).parent.mkdir(parents=True)
+    (tested / path).parent.mkdir(parents=True, exist_ok=True)
     (tested / path).touch()
     assert list_due(tested, checkout) == due
 
@@ -48,9 +52,24 @@ def test_no_result_stands_after_a_failure_or_from_another_history(tested, checko
     assert list_due(tested, checkout) == ["pair"]
 
 
+def test_each_python_that_the_package_accepts_has_its_part(checkout):
+    oldest = re.search(r"python_requires = >=3\.(\d+)", (checkout / "setup.cfg").read_text())
+    assert {*release.PYTHONS.values(), "3.11"} == {f"3.{minor}" for minor in range(int(oldest[1]), 15)}
+    install, quick = plans.list_stages(release.plan_part("python-3.9", []))
+    assert (install.argv, install.is_unprivileged) == (("./dev", "python", "3.9"), False)
+    assert (quick.argv[:4], quick.is_unprivileged) == (("./dev", "test", "--python", "3.9"), True)
+
+
+def test_the_main_story_runs_on_debian_testing():
+    image, _package, story = plans.list_stages(release.plan_part("debian-testing", []))
+    assert image.argv[-1] == "forky"
+    assert {"KVMHA_TEST_SUITE=forky", plans.MAIN_STORY} <= {*story.argv}
+
+
 def test_by_the_table_each_part_fits_an_hour_and_all_fit_four(checkout):
     seconds = parts.weigh_all(checkout)
     sums = [sum(seconds[file] for file in files) for files in release.STORIES.values()]
+    sums += [seconds[plans.MAIN_STORY], *[QUICK_S] * len(release.PYTHONS)]
     assert max(sums) < HOUR_S
     # The table has no times for the part "verbs", which gets three quarters of an hour.
     assert sum(sums) < 3.25 * HOUR_S
