@@ -12,7 +12,7 @@ TESTS = {
     "kvmha/actions/admission/": "lab/guest_commands lab/balance",
     "kvmha/actions/backup_store/": "backups/* site/* zoo/* contract/backup_* unit/features/backup/store lab/*backup* "
     "lab/disaster",
-    "kvmha/actions/command_frame/": "sim/meetings disks/* lab/claims",
+    "kvmha/actions/command_frame/": "sim/meetings sim/dry_runs sim/tasks_of_timers disks/* lab/claims",
     "kvmha/actions/guest_config/": "zoo/* backups/recovery lab/guest_* lab/cluster_definitions",
     "kvmha/actions/guest_data/": "backups/* zoo/* contract/backup_* lab/*backup* lab/image_snapshots "
     "lab/drbd/snapshot*",

@@ -100,11 +100,15 @@ class Point:
         return f"{fault or f'{self.kind} of {self.node}'} at step {self.number} ({self.step.node}: {self.step.name})"
 
 
+def list_words(case):
+    return [case.find_id() if word == "ID" and case.find_id else word for word in shlex.split(case.line)]
+
+
 def start(world, case, node=None):
     """Type the command of a case, and return its process."""
     for name, orders in case.orders.items():
         world.guests.allow(name, *orders)
-    words = [case.find_id() if word == "ID" and case.find_id else word for word in shlex.split(case.line)]
+    words = list_words(case)
     world.note(f"{node or case.node}# kvmha {shlex.join(words)}")
     return world.start(node or case.node, "kvmha", *words)
 

@@ -27,9 +27,11 @@ def pytest_configure(config):
 
 
 def pytest_runtest_setup(item):
+    is_quick_run = item.config.option.markexpr.startswith("quick")
+    if dry_runs := sys.modules.get("tests.sim.dry_runs"):
+        dry_runs.is_checked = not is_quick_run
     if stories := sys.modules.get("tests.sim.stories"):
         stories.close_all()
-        is_quick_run = item.config.option.markexpr.startswith("quick")
         stories.remedies.is_checked = not is_quick_run and not item.get_closest_marker("forged")
     if item.nodeid.startswith("tests/sim/") and not shutil.which("crm_simulate", path="/usr/sbin:/usr/bin"):
         pytest.skip("needs pacemaker-cli-utils")

@@ -4,36 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import difflib
-import re
+import shlex
 
 from kvmha.errors import UserError
 from kvmha.tools.pacemaker.cib import editor, guest_definitions
-from tests.sim import invariants, pair, remedies
+from tests.sim import dry_runs, invariants, remedies
+from tests.sim.dry_runs import describe
+from tests.sim.forks import call_in_fork
 from tests.sim.guest_stories import edit_cib
 from tests.sim.guests import STOP
 from tests.sim.moments import held
 from tests.sim.tools import images
-
-MEASUREMENT = re.compile(r'\s*<nvpair [^>]*name="kvmha-(places-|fence-proof)[^>]*>')
-"""What timers publish in the configuration, also while a command runs."""
-
-
-def describe(world):
-    """Return configurations, files and volumes, the guests' processes, and the data of images that no guest has open.
-
-    The invariants judge the disks that are open: their guests write all the time.
-    """
-    state = {name: MEASUREMENT.sub("", str(value)) for name, value in pair.describe_state(world).items()}
-    qemus = invariants.find_qemus(world)
-    for qemu in qemus:
-        state[f"{qemu.name} on {qemu.node.name}"] = (qemu.process.pid, qemu.process.started_at, qemu.is_executing)
-    opened = {disk.image.path for qemu in qemus for disk in qemu.disks.values()}
-    for node in world.nodes.values():
-        for path, entry in node.files.walk("/srv"):
-            content = getattr(entry, "content", None)
-            if path not in opened and hasattr(content, "records"):
-                state[f"the data of {path} on {node.name}"] = dict(content.records)
-    return state
 
 
 @contextlib.contextmanager
@@ -48,10 +29,26 @@ def unharmed(world, what):
 
 
 def assert_refused(world, line, message, *, node="n1", rc=2):
+    """Check that the command is refused, and its dry run with the same words."""
+    words = shlex.split(line)
+    if dry_runs.is_checked and rc == dry_runs.REFUSED and dry_runs.has_dry_run(words):
+        call_in_fork(lambda: _assert_dry_run_refused(world, node, words, message))
+    assert_run_refused(world, line, message, node=node, rc=rc)
+
+
+def assert_run_refused(world, line, message, *, node="n1", rc=2):
+    """Check that of the command alone, as for a reason that shows only when it begins to write."""
     with unharmed(world, f"kvmha {line}"):
         done = world.kvmha(node, line, rc=rc)
         assert message in done.out + done.err, done.out + done.err
     remedies.check_refusal(world, node, done)
+
+
+def _assert_dry_run_refused(world, node, words, message):
+    done = dry_runs.type_dry_run(world, node, words)
+    said = done.out + done.err
+    assert dry_runs.is_refused(done), f"the dry run of {words} exits with {done.rc}: {said}"
+    assert message in said, said
 
 
 def call_for_error(world, call, *, node="n1", error=UserError):

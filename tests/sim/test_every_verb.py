@@ -1,4 +1,7 @@
-"""A verb that changes something has a case in the driver, or a reason here."""
+"""A verb that changes something has a case in the driver and passes the frame, or has a reason here.
+
+test_verbs.py sees the frame by the task that each case writes.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +31,15 @@ STEPS_OF_OTHERS = {
 
 FAULTS = {"drill at-node hunt", "drill at-node load"}
 """They are a drill's fault themselves: one kills an agent, and one takes memory or sends packets."""
+
+WITHOUT_FRAME = {
+    "alerts --tell": "it only sends messages, every few minutes",
+    "cluster facts --publish": "it only tells the other nodes what this one has",
+    "cluster watch": "a run that only publishes what it sees leaves no task; see test_tasks_of_timers.py",
+    "drill at-node guard": "it ends the fault of a drill, whose own task tells that its runner has died",
+    "fence prove": "it only asks the devices, and records their answers; with --power-cycle it is a drill, with a task",
+}
+"""The cases that leave no task, by the beginning of their command, with the reason."""
 
 
 def list_verbs(parser, words=()):
@@ -62,3 +74,7 @@ def test_each_verb_is_in_the_driver_or_has_a_reason():
 
 def test_the_run_of_all_tests_has_six_thousand_crash_points():
     assert sum(3 * case.points for case in find_cases()) >= 6000
+
+
+def test_each_verb_without_a_frame_has_a_case():
+    assert all(any(begins(case.line, words) for case in find_cases()) for words in WITHOUT_FRAME)

@@ -14,6 +14,7 @@ from tests.sim.guests import DROP, REWIND, STOP
 from tests.sim.moments import held
 from tests.sim.refusals import (
     assert_refused,
+    assert_run_refused,
     change_backup,
     edit_definition,
     edit_stored,
@@ -77,7 +78,8 @@ def test_the_disks_of_a_guest_that_was_started_by_hand_on_another_node_are_not_o
 def test_a_disk_that_a_program_on_another_node_has_open_is_not_overwritten():
     world = stopped_with_backup()
     open_by_hand(world, "n3", RAW_DISK, "raw")
-    assert_refused(world, IN_PLACE, f"cannot write {RAW_DISK} on this node")
+    # A dry run opens no image for writing, as QEMU would rewrite its bitmaps.
+    assert_run_refused(world, IN_PLACE, f"cannot write {RAW_DISK} on this node")
 
 
 def test_the_disks_of_a_later_guest_of_that_name_are_not_overwritten():
@@ -162,7 +164,7 @@ def test_a_half_written_disk_is_not_forgotten_by_the_restore_of_another():
 def test_no_disk_is_overwritten_unless_the_cluster_keeps_its_guest_stopped():
     world = stopped_with_backup()
     world.on_step = lambda _process, step: "cibadmin --patch" in step
-    assert_refused(world, IN_PLACE, "cannot tell the cluster to keep it stopped")
+    assert_run_refused(world, IN_PLACE, "cannot tell the cluster to keep it stopped")
     world.on_step = None
 
 

@@ -9,7 +9,7 @@ from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.remedy import advise
 from tests.sim import clusters, faults, invariants, pair, remedies, stories
 from tests.sim.guests import END, REWIND
-from tests.sim.refusals import assert_refused, kill_before
+from tests.sim.refusals import assert_run_refused, kill_before
 from tests.sim.violation import Violation
 
 WRONG = {
@@ -51,7 +51,7 @@ def test_a_refusal_whose_remedy_is_refused_fails_its_story(monkeypatch):
 
     monkeypatch.setattr("kvmha.cli.status.gather_status", refuse)
     with pytest.raises(Violation, match=r"^Remedies: n2# kvmha undrain n9: exit 2"):
-        assert_refused(clusters.three_nodes(), "status", "not now", node="n2")
+        assert_run_refused(clusters.three_nodes(), "status", "not now", node="n2")
 
 
 def test_the_remedy_of_a_refusal_that_ssh_relays_is_typed_where_it_is_read(monkeypatch):
@@ -60,7 +60,7 @@ def test_the_remedy_of_a_refusal_that_ssh_relays_is_typed_where_it_is_read(monke
 
     monkeypatch.setattr("kvmha.features.snapshots.new_snapshot.snapshot_guest", refuse)
     with pytest.raises(Violation, match=r"^Remedies: n3# kvmha undrain n9: exit 2"):
-        assert_refused(clusters.three_nodes(), "snapshot create db1", "not now", node="n3")
+        assert_run_refused(clusters.three_nodes(), "snapshot create db1", "not now", node="n3")
 
 
 def test_the_operator_leaves_the_story_as_it_is():
@@ -95,7 +95,7 @@ def test_an_interrupted_restore_goes_on_with_its_own_snapshot_once_there_is_quor
 def test_an_interrupted_move_goes_on_and_names_the_snapshots_that_stay_behind():
     world = clusters.three_nodes()
     world.kvmha("n2", "snapshot create db1", rc=0)
-    assert_refused(world, "disk move db1 vda one", "has snapshots, which stay behind")
+    assert_run_refused(world, "disk move db1 vda one", "has snapshots, which stay behind")
     kill_before(world, "disk move db1 vda one --override", "blockCopy")
     assert "has snapshots, which stay behind" in world.kvmha("n1", "disk move db1 vda one", rc=0).err
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.actions.command_frame import tasks
 from tests.sim import driver
 from tests.sim.plugin import judge
-from tests.sim.test_every_verb import begins, list_all_verbs
+from tests.sim.test_every_verb import WITHOUT_FRAME, begins, list_all_verbs
 from tests.sim.verbs import find_cases
 
 
@@ -18,7 +19,10 @@ def mark_first_cases(cases):
 
 @pytest.mark.parametrize("case", mark_first_cases(find_cases()), ids=str)
 def test_without_a_fault(case):
-    assert driver.find_steps(case)
+    steps = driver.find_steps(case).values()
+    assert steps
+    has_task = any(step.is_own and step.name.startswith(f"write {tasks.FOLDER}/") for step in steps)
+    assert has_task or any(begins(case.line, words) for words in WITHOUT_FRAME), "it passes no frame"
 
 
 @pytest.mark.parametrize("case", find_cases(), ids=str)
