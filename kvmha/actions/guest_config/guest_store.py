@@ -32,6 +32,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import left_disks
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
+from kvmha.tools.domain.text import list_inherited_notes
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
@@ -169,7 +170,8 @@ class GuestStore:
         name = planned.name
         report = self.options.report
         previous = planned.previous or StoredDefinition(xml="")
-        notes = [note for note in planned.notes if note.rpartition(" ")[2] not in previous.xml]
+        inherited = list_inherited_notes(previous.xml) if previous.xml else set()
+        notes = [note for note in planned.notes if note not in inherited]
         if notes:
             self.report_notes(name, notes)
         known = definition.find_readable_secrets(previous.xml) if previous.xml else ()

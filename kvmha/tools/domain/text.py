@@ -262,6 +262,18 @@ def inherit_macs(cards: Sequence[Card], earlier: Sequence[Card]) -> list[str]:
     return macs
 
 
+_UUID_NOTE = "UUID {}"
+_MAC_NOTE = "MAC address {}"
+_MACHINE_NOTE = "machine type {}"
+
+
+def list_inherited_notes(earlier_xml: str) -> set[str]:
+    """Return the notes that ``complete`` makes on what it takes from a guest's earlier definition."""
+    earlier = read_identity(earlier_xml)
+    macs = (_MAC_NOTE.format(card.mac) for card in earlier.cards)
+    return {_UUID_NOTE.format(earlier.uuid), *macs, _MACHINE_NOTE.format(earlier.machine)}
+
+
 def complete(
     xml: str, earlier: Identity, *, uuid: Callable[[], str], mac: Callable[[], str], machine: Callable[[], str]
 ) -> tuple[str, tuple[str, ...]]:
@@ -276,7 +288,7 @@ def complete(
     if not parse_identity(xml.encode()).uuid:
         new_uuid = known.uuid or earlier.uuid or uuid()
         text.set_value("uuid", new_uuid)
-        notes.append(f"UUID {new_uuid}")
+        notes.append(_UUID_NOTE.format(new_uuid))
     for interface, card, inherited in zip(
         text.find("devices/interface"), known.cards, inherit_macs(known.cards, earlier.cards)
     ):
@@ -287,13 +299,13 @@ def complete(
                 text.set_attribute(empty[0], "address", address)
             else:
                 text.insert_into(interface, f"<mac address='{address}'/>")
-            notes.append(f"MAC address {address}")
+            notes.append(_MAC_NOTE.format(address))
     is_same_family = earlier.machine and (not known.machine or ("q35" in earlier.machine) == (known.machine == "q35"))
     exact = (earlier.machine if is_same_family else machine()) if MACHINE_ALIAS.fullmatch(known.machine) else ""
     if exact and exact != known.machine:
         for element in text.find("os/type"):
             text.set_attribute(element, "machine", exact)
-            notes.append(f"machine type {exact}")
+            notes.append(_MACHINE_NOTE.format(exact))
     for backend in _forgetful_tpms(text):
         text.set_attribute(backend, "persistent_state", "yes")
         notes.append("persistent_state of its TPM")

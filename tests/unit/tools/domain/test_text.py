@@ -55,6 +55,12 @@ def test_what_libvirt_would_invent_is_written_down_and_the_rest_stays():
     assert complete(text) == (text, ())
 
 
+def test_what_comes_from_the_earlier_definition_is_told_from_what_is_new():
+    earlier = complete(XML)[0]
+    notes = complete(XML, earlier)[1]
+    assert set(notes) - domain_text.list_inherited_notes(earlier) == {"persistent_state of its TPM"}
+
+
 def test_the_identity_is_what_was_completed():
     known = domain_text.read_identity(complete(XML)[0])
     assert (known.uuid, known.machine) == (UUID, "pc-q35-7.2")
