@@ -813,8 +813,17 @@ def _spawn(
         except NotImplementedError:
             # A Python that was built for an old C library, as those of conda-forge are.
             words = ("setsid", program, *argv[1:])
-            return posix.posix_spawnp("setsid", words, environment, file_actions=actions, **fate)  # type: ignore[arg-type]
+            pid = posix.posix_spawnp("setsid", words, environment, file_actions=actions, **fate)  # type: ignore[arg-type]
+            _wait_for_session(pid)
+            return pid
     return posix.posix_spawn(program, argv, environment, file_actions=actions, setpgroup=0, **fate)  # type: ignore[arg-type]
+
+
+def _wait_for_session(pid: int) -> None:
+    """Wait until a child leads its own session, or has ended. Before that, a signal to its group would miss it."""
+    has_ended = posix.WEXITED | posix.WNOHANG | posix.WNOWAIT
+    while posix.getsid(pid) != pid and posix.waitid(posix.P_PID, pid, has_ended) is None:
+        time.sleep(0.001)
 
 
 def kill_group(pid: int) -> None:
