@@ -81,15 +81,24 @@ class NodeAccess:
         """Run a command on a node; ``more`` is for ``Host.run``. Raises CommandError."""
         unshared = self.argv(node, *words)
         argv = self._share(node, unshared)
-        if argv == unshared:
+        if node == self.here:
             return self.host.run(*argv, timeout=timeout, ok=ok, **more)
-        done = self.host.run(*argv, timeout=timeout, ok=None, **more)
-        if done.rc == UNREACHED and not done.err:
+        done = self._run_patiently(argv, timeout, more)
+        if argv != unshared and done.rc == UNREACHED and not done.err:
             # Only the master knows why, and it tells nobody.
             done = done.replace(err=f"connection to {node} lost")
         if ok is not None and done.rc not in ok:
             raise CommandFailed(done)
         return done
+
+    def _run_patiently(self, argv: tuple[str, ...], timeout: float, more: dict[str, Any]) -> Completed:
+        """Run ssh; once more and with a longer limit if the node is there but busy, and the timeout allows that."""
+        done = self.host.run(*argv, timeout=timeout, ok=None, **more)
+        left = timeout - ssh.CONNECT_LIMIT
+        limit = int(min(ssh.BUSY_LIMIT, left / 2))
+        if done.rc != UNREACHED or not ssh.is_busy(done.err) or limit <= ssh.CONNECT_LIMIT:
+            return done
+        return self.host.run(*ssh.with_connect_timeout(argv, limit), timeout=left, ok=None, **more)
 
     def follow(
         self, node: str, *words: str, on_line: Callable[[str], object], given: str = "", is_awaited: bool = False

@@ -169,6 +169,8 @@ def _reach_gate(unreached: Mapping[str, str]) -> Gate:
     if unreached:
         message = "; ".join(f"{node}: {why}" for node, why in unreached.items())
         remedy = "let root log in there by ssh without a password, and install kvmha there"
+        if all("timed out" in why for why in unreached.values()):
+            remedy = "check its load and its network, and try again"
         return Gate(name=REACH, is_open=False, said=message, remedy=remedy)
     return Gate(name=REACH, is_open=True, said="every node can be reached")
 
@@ -229,7 +231,11 @@ def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
 
 def _room_gate(snapshot: ClusterSnapshot) -> Gate:
     plans = placement.n_plus_one(snapshot)
-    remedy = {True: "", False: "free some capacity", None: "set the missing size (utilization hv_memory)"}[plans.holds]
+    remedy = "" if plans.holds else "free some capacity"
+    if plans.holds is None:
+        names = [node.name for node in snapshot.members if node.memory_mib is None]
+        names += [guest.name for guest in snapshot.guests if guest.memory_mib is None]
+        remedy = f"set memory for {', '.join(names)} in cluster.yaml, or the utilization hv_memory"
     return Gate(name=ROOM, is_open=plans.holds is True, said=plans.said, remedy=remedy)
 
 

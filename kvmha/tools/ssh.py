@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 CONNECT_LIMIT = 5
 """Seconds to reach the other node."""
 
+BUSY_LIMIT = 30
+"""Seconds for the greeting of a node that has taken the connection, and so is there."""
+
 IDLE_LIMIT = 30
 """Seconds after which a shared connection that nobody uses ends by itself."""
 
@@ -127,6 +130,14 @@ def judge_unreached(errors: str) -> Unreached:
     lines = (line for line in errors.splitlines() if "connect to host" in line or "connect failed" in line)
     is_silent = any(line.strip().endswith(silences) for line in lines) or "UNKNOWN port 65535 timed out" in errors
     return SILENT if is_silent else REFUSES
+
+
+def is_busy(errors: str) -> bool:
+    """Tell whether the host took the connection, and its sshd did not greet in time. No command has begun then.
+
+    ConnectTimeout counts for both (kex_exchange_identification in OpenSSH's kex.c).
+    """
+    return "timed out during banner exchange" in errors and judge_unreached(errors) != SILENT
 
 
 def resolve_address(host: Host, name: str) -> str:

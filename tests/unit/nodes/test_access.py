@@ -31,3 +31,22 @@ def test_output_that_is_not_json_is_an_error(answer, error) -> None:
     with pytest.raises(CommandError) as raised:
         NodeAccess(host, "n1").query_json("n2", "kvmha", timeout=1, ok=None)
     assert type(raised.value) is error
+
+
+BUSY = (255, "", "Connection timed out during banner exchange\r\nConnection to 10.77.0.12 port 22 timed out\r\n")
+OFF = (255, "", "ssh: connect to host n2 port 22: Connection timed out\r\n")
+OFF_BEHIND_JUMP = (255, "", BUSY[2].replace("10.77.0.12 port 22", "UNKNOWN port 65535"))
+
+
+@pytest.mark.parametrize(
+    ("first", "timeout", "limit"),
+    [(BUSY, 600, 30), (BUSY, 25, 10), (BUSY, 15, None), (OFF, 600, None), (OFF_BEHIND_JUMP, 600, None)],
+)
+def test_only_a_node_that_is_there_but_busy_gets_more_time_to_greet(first, timeout, limit) -> None:
+    host = FakeHost()
+    argv = ssh.argv("n2", "kvmha")
+    host.commands[argv] = first
+    if limit:
+        host.commands[ssh.with_connect_timeout(argv, limit)] = "here"
+    done = NodeAccess(host, "n1", is_shared=False).run("n2", "kvmha", timeout=timeout, ok=None)
+    assert (done.out, len(host.ran)) == (("here", 2) if limit else ("", 1))

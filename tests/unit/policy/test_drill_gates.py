@@ -179,3 +179,20 @@ def test_nothing_that_is_amiss_is_hidden_by_something_else():
         for chosen in itertools.combinations(flaws, size):
             values = {name: value for gate in chosen for name, value in flaws[gate].items()}
             assert closed(WHOLE.replace(**values)) == set(chosen)
+
+
+@pytest.mark.parametrize(
+    ("snapshot", "named"),
+    [
+        (with_web1(memory_mib=None), "web1"),
+        (WHOLE.replace(nodes=tuple(node.replace(memory_mib=None) for node in MEMBERS)), "n1, n2, n3"),
+    ],
+)
+def test_the_remedy_names_whose_memory_is_missing(snapshot, named):
+    (gate,) = (gate for gate in judged(snapshot) if gate.name == ROOM)
+    assert gate.remedy.startswith(f"set memory for {named} in cluster.yaml")
+
+
+def test_a_node_that_answers_too_late_needs_no_new_key():
+    gates = judged(WHOLE, unreached={"n2": "Connection to 10.77.0.12 port 22 timed out"})
+    assert gates[-1].remedy == "check its load and its network, and try again"
