@@ -10,6 +10,7 @@ from kvmha.cluster.state.stopped_resources import simulate_until_idle
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import placement
+from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.placement import admission
 from kvmha.record import Record
 from kvmha.remedy import about, join, with_remedy
@@ -52,6 +53,7 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
         if not any(node.is_online for node in before.nodes):
             # The cluster was started a moment ago, and has no coordinator yet.
             return ()
+        after = _with_new_replicas_in_step(before, after)
         placed_after = with_new_guests_placed(host, change.after, cluster.with_own_votes(host, after))
     except (OSError, CommandError, UserError) as error:
         return (f"cannot tell whether the cluster still has capacity for every guest: {error}",)
@@ -83,6 +85,16 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
         overridden=bool(objections) and change.is_overridden,
     )
     return objections
+
+
+def _with_new_replicas_in_step(before: ClusterSnapshot, after: ClusterSnapshot) -> ClusterSnapshot:
+    """Count on the DRBD resources that the change itself brings: they have no score until they are started."""
+    known = {replica.disk for replica in before.replicas}
+    replicas = tuple(
+        replica.replace(score=UP_TO_DATE_SCORE) if replica.disk not in known and replica.score is None else replica
+        for replica in after.replicas
+    )
+    return after.replace(replicas=replicas)
 
 
 def _without_files(missing: Mapping[str, tuple[str, ...]], files: tuple[str, ...]) -> dict[str, tuple[str, ...]]:

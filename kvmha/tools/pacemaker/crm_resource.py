@@ -66,7 +66,9 @@ def wait_idle(host: Host, *, timeout: float) -> None:
     overdue: set[tuple[str, str]] = set()
     while True:
         step = max(min(until - host.now(), WAIT_STEP_S), 1.0)
-        done = host.run(PROGRAM, "--wait", f"--timeout={int(step)}s", timeout=step + 10.0, ok=(0, TIMED_OUT))
+        # On a busy node, a step may take all the time that is left.
+        limit = max(until - host.now(), step) + 10.0
+        done = host.run(PROGRAM, "--wait", f"--timeout={int(step)}s", timeout=limit, ok=(0, TIMED_OUT))
         if done.rc == 0 or "Action " not in done.out:
             return
         if lists_only_monitors(done.out) and crmadmin.wait_until_idle(host, timeout=1.0):

@@ -8,7 +8,8 @@ from kvmha import decision_journal
 from kvmha.actions.admission import room_check
 from kvmha.errors import UserError
 from kvmha.policy import decisions
-from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot, Node, ReplicaScore, Resource
+from kvmha.policy.placement import cluster_from_snapshot
 from tests.fakes import FakeHost
 
 FENCE = Resource(name="fence", agent="stonith:fence_ipmilan", kind=FENCING)
@@ -63,6 +64,17 @@ def test_a_new_guest_that_fits_beside_the_reserve_is_admitted(judged):
 def test_a_new_guest_does_not_lack_the_files_of_an_earlier_one_of_its_name(judged):
     new = guest("web3").replace(missing={"n1": (), "n2": ("/srv/old.qcow2",)})
     assert judged(snapshot(*HALF_FULL), snapshot(*HALF_FULL, new))[0] == ()
+
+
+@pytest.mark.parametrize("is_new_disk", [True, False])
+def test_replicas_without_a_score_refuse_a_new_guest_unless_they_come_with_it(judged, mocker, is_new_disk):
+    replicas = tuple(ReplicaScore(disk="r3", resource="drbd-r3", node=node, score=None) for node in ("n1", "n2"))
+    before = snapshot(*HALF_FULL).replace(replicas=() if is_new_disk else replicas)
+    after = snapshot(*HALF_FULL, guest("web3").replace(disks=("r3",))).replace(replicas=replicas)
+    # Without a score, Pacemaker's scheduler starts the guest nowhere.
+    mocker.patch.object(room_check, "with_new_guests_placed", lambda _host, _cib, seen: cluster_from_snapshot(seen))
+    objections = "".join(judged(before, after)[0])
+    assert (objections == "") if is_new_disk else ("without a promotion score" in objections)
 
 
 def test_a_new_guest_that_takes_the_reserve_is_refused(judged):

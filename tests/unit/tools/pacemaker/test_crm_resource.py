@@ -89,3 +89,11 @@ def test_actions_to_come_are_waited_for():
     with pytest.raises(CommandFailed, match="Timeout occurred"):
         crm_resource.wait_idle(host, timeout=25.0)
     assert host.now() == begun + 25.0
+
+
+def test_on_a_busy_node_one_look_may_take_all_the_time_of_the_wait(mocker):
+    host = FakeHost()
+    host.commands["crm_resource", "--wait", "--timeout=10s"] = ""
+    run = mocker.spy(host, "run")
+    crm_resource.wait_idle(host, timeout=300.0)
+    assert run.call_args.kwargs["timeout"] >= 300.0
