@@ -12,9 +12,10 @@ from kvmha.cluster.description import cluster_yaml, render
 from kvmha.cluster.description.resource_ids import fence_device_id
 from kvmha.host import CommandTimeout
 from kvmha.lab import bmc, command_output, nfs, redfish, root_ssh, uml, uml_cluster_setup, vagrant
-from kvmha.lab.guest import CONFIG_FOLDER
+from kvmha.lab.guest import CONFIG_FOLDER, MEMORY_MIB
 from kvmha.lab.plan import (
     COMMUNITY,
+    CONTAINER,
     DISK,
     HACLUSTER_PASSWORD,
     QUORUM_NUMBER,
@@ -66,6 +67,9 @@ OWN_KERNEL_START_TIMEOUT_S = 600.0
 OWN_KERNEL_FACTOR = 3
 EMULATED_FACTOR = 5
 
+CAPACITY_MIB = {CONTAINER: 4096, UML: 1024, VAGRANT: 768}
+"""A node's memory for guests. Containers share that of the machine, and their guests touch little of theirs."""
+
 SLOW_FENCING = {f"pcmk_{action}_timeout": 180 for action in ("monitor", "status", "off", "reboot")}
 """Seconds for a fence agent on an emulated processor, where Python alone takes ten to start."""
 
@@ -84,6 +88,7 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
             f"  - name: {node.name}",
             f"    addresses: [{', '.join(node.addresses)}]",
             *([f"    migration_address: {node.management}"] if plan.kernel == VAGRANT else []),
+            f"    memory: {CAPACITY_MIB[plan.kernel]}",
         ]
         if plan.rack:
             out += _describe_rack(plan, node)
@@ -102,15 +107,11 @@ def describe_cluster(plan: LabPlan, *, has_bmc: bool = True, is_emulated: bool =
             f"  - name: {guest.name}",
             f"    config: {CONFIG_FOLDER}/{guest.name}.xml",
             f"    prefers: {guest.prefers}",
+            f"    memory: {uml.guest_memory_mib(guest) if plan.has_kernels else MEMORY_MIB}",
         ]
-        if guest.image:
-            out.append(f"    memory: {uml.guest_memory_mib(guest)}")
-        elif plan.has_kernels:
-            out += [
-                f"    nodes: [{_replicated_nodes(plan)}]",
-                f"    disks: [{guest.name}]",
-                f"    memory: {uml.guest_memory_mib(guest)}",
-            ]
+        if plan.has_kernels and not guest.image:
+            out.append(f"    nodes: [{_replicated_nodes(plan)}]")
+            out.append(f"    disks: [{guest.name}]")
     out += [
         "floating_ips:",
         f"  - name: {FLOATING_IP}",

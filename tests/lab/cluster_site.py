@@ -62,7 +62,6 @@ class ClusterSites:
             share(self.folders[site], cluster.lab.leader(node), SHARED)
             cluster.run(node, "sh", "-c", PREPARE, given="password\n")
         text = cluster_setup.describe_cluster(cluster.plan).partition("guests:\n")[0].partition("\n")[2]
-        text = text.replace("    addresses:", "    memory: 4096\n    addresses:")
         cluster.lab.write_file("n1", YAML, f"cluster: {NAMES[site]}\n{text}{COMMON}{SECTIONS[site]}")
         self.kvmha(site, "cluster", "setup", YAML)
 

@@ -90,17 +90,6 @@ def new1(cluster, pool, request):  # noqa: F811
     return f"{FOLDER}/new1.qcow2"
 
 
-@pytest.fixture
-def known_sizes(cluster):
-    """Tell the cluster how much memory its nodes have; a container does not know."""
-    places = [("crm_attribute", "--node", node, "--utilization", "--name", "hv_memory") for node in cluster.nodes]
-    for place in places:
-        cluster.run("n1", *place, "--update", "4096")
-    yield
-    for place in places:
-        cluster.run("n1", *place, "--delete")
-
-
 def read_screen(cluster, node):
     """Return the text in the memory of the guest's VGA."""
     dump = cluster.run(node, "virsh", "qemu-monitor-command", "--hmp", TYPIST, "xp /2000hx 0xb8000").out
@@ -158,7 +147,7 @@ def test_1_text_is_typed_on_a_screen_the_guest_migrates_and_the_screen_is_back(c
 
 
 @slow
-@pytest.mark.usefixtures("known_sizes", "pool")
+@pytest.mark.usefixtures("pool")
 def test_2_the_protection_is_read_and_the_loss_of_a_node_is_drawn(cluster, visitor):
     cluster.run("n1", "kvmha", "pool", "list", ok=(0, 1))
     page = visitor
@@ -364,7 +353,6 @@ def test_9_a_node_is_drained_while_the_tab_is_closed_and_used_again(cluster, pag
 
 
 @slow
-@pytest.mark.usefixtures("known_sizes")
 def test_10_a_node_is_updated(cluster, page, tmp_path):
     archive = Archive(cluster.host, tmp_path / "archive")
     old = archive.add("kvmha-page-dummy", "1.0")

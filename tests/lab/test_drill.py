@@ -71,8 +71,7 @@ wait
 cat /tmp/drill.log
 """
 
-GATES = ("--description", "/root/kvmha-cluster/cluster.yaml", "--despite", "room")
-"""Nobody knows how much memory a container has."""
+GATES = ("--description", "/root/kvmha-cluster/cluster.yaml")
 
 
 @pytest.fixture
@@ -491,9 +490,8 @@ def chosen(drill, chance):
         name = chance.choice(names)
         words = [word for word in drill.target_words(name) if word != "--destructive"]
         aim = words[: words.index("--confirm")] if "--confirm" in words else words
-        told = json.loads(drill("plan", name, *aim, *GATES[:2], "--json", ok=(0, 1)).out)
+        told = json.loads(drill("plan", name, *aim, *GATES, "--json", ok=(0, 1)).out)
         closed = {gate["name"]: gate["said"] for gate in told["gates"] if not gate["is_open"]}
-        closed.pop("room", None)
         if not closed:
             return name
         assert set(closed) == {"target"}, f"before {name}: {closed}"

@@ -12,8 +12,9 @@ from kvmha.policy.failover_timeline import longest_gap
 from tests.lab.package_archive import Archive, served
 from tests.lab.story_lab import note_time
 
-RUNNER, FIRST, LAST_WORDS = "n1", "n2", "--override=room"
-"""The nodes are updated in the order n2, n3, n1. Nobody knows how much memory a container has."""
+RUNNER = "n1"
+FIRST = "n2"
+"""The nodes are updated in the order n2, n3, n1."""
 
 PACKAGE, KERNEL = "kvmha-dummy", "linux-image-dummy"
 
@@ -68,7 +69,7 @@ class Updates:
     def run_observed(self, observer, *words, log, kill_after=None):
         """Run it on the runner while an observer reads; return its exit code, or -1 if it was killed."""
         killer = ("timeout", "--signal=KILL", f"{kill_after:.1f}") if kill_after else ()
-        argv = self.cluster.lab.enter_argv(RUNNER, *killer, "kvmha", "update", "run", *words, LAST_WORDS)
+        argv = self.cluster.lab.enter_argv(RUNNER, *killer, "kvmha", "update", "run", *words)
         pid = self.cluster.host.start(*argv, log=str(log))
         until = self.cluster.host.now() + RUN_LIMIT
         while (code := self.cluster.host.wait(pid, timeout=0.0)) is None:
@@ -128,9 +129,9 @@ def test_the_plan_names_packages_reboots_and_where_the_guests_go(update):
 def test_a_node_is_drained_updated_rebooted_and_used_again(update):
     boots, version = update.boots(), update.publish(PACKAGE, KERNEL)
     assert f"{PACKAGE} 1.0 -> {version}" in update("plan", "--node", FIRST, ok=(0, 1)).out
-    planned = json.loads(update("run", "--node", FIRST, "--dry-run", "--json", LAST_WORDS).out)
+    planned = json.loads(update("run", "--node", FIRST, "--dry-run", "--json").out)
     assert (planned["dry_run"], update.versions()[FIRST] == version) == (True, False)
-    update("run", "--node", FIRST, LAST_WORDS)
+    update("run", "--node", FIRST)
     assert update.status(RUNNER)["state"] == "finished"
     assert [node for node, installed in update.versions().items() if installed == version] == [FIRST]
     assert [node for node, boot in update.boots().items() if boot != boots[node]] == [FIRST]
@@ -175,7 +176,7 @@ def test_all_nodes_are_updated_and_no_client_waits_longer_than_in_a_single_move(
 @pytest.mark.slow
 def test_a_package_that_fails_stops_it_and_a_mended_one_goes_on(update):
     update.publish(postinst="echo it is broken; exit 1")
-    done = update("run", "--node", FIRST, LAST_WORDS, ok=(1,))
+    done = update("run", "--node", FIRST, ok=(1,))
     assert f"{FIRST}: {PACKAGE} could not be installed or configured" in done.err
     assert f"{FIRST} is out of use, and its guests run on the other nodes" in done.err
     status = update.cluster.status(RUNNER)
@@ -183,7 +184,7 @@ def test_a_package_that_fails_stops_it_and_a_mended_one_goes_on(update):
     assert all(status.resource(guest).nodes for guest in update.cluster.guests)
     assert f"{FIRST} is out of use" in update("run", ok=(2,)).err
     version = update.publish()
-    assert "finished" in update("run", "--continue", LAST_WORDS, node="n3").out
+    assert "finished" in update("run", "--continue", node="n3").out
     assert update.versions()[FIRST] == version
 
 
@@ -192,7 +193,7 @@ def test_a_node_that_loses_a_link_by_its_reboot_is_not_followed_by_the_next(upda
     cluster, lab = update.cluster, update.cluster.lab
     before = update.versions()
     version = update.publish(PACKAGE, KERNEL)
-    pid = cluster.host.start(*lab.enter_argv(RUNNER, "kvmha", "update", "run", LAST_WORDS), log="/dev/null")
+    pid = cluster.host.start(*lab.enter_argv(RUNNER, "kvmha", "update", "run"), log="/dev/null")
     cluster.wait("it reboots", lambda: '"phase": "rebooting"' in json.dumps(update.status("n3")), limit=600)
     lab.cut(FIRST, 1)
     try:
@@ -203,7 +204,7 @@ def test_a_node_that_loses_a_link_by_its_reboot_is_not_followed_by_the_next(upda
         assert [node["phase"] for node in found["nodes"]] == ["returning", "waiting", "waiting"]
     finally:
         lab.heal(FIRST)
-    update("run", "--continue", "--pause", LAST_WORDS)
+    update("run", "--continue", "--pause")
     assert update.versions() == {**before, FIRST: version}
 
 
@@ -221,7 +222,7 @@ def test_a_node_that_cannot_get_its_packages_is_not_drained(update, fault, repai
     update.publish(PACKAGE, KERNEL)
     update.cluster.run(FIRST, "sh", "-c", fault)
     try:
-        done = update("run", LAST_WORDS, ok=(1, 2))
+        done = update("run", ok=(1, 2))
     finally:
         update.cluster.run(FIRST, "sh", "-c", repair)
     assert reason in done.out + done.err
@@ -235,7 +236,7 @@ def test_a_guest_that_cannot_move_keeps_its_node_from_being_updated(update):
     update.publish()
     update.cluster.run(RUNNER, *change, "false")
     try:
-        done = update("run", LAST_WORDS, ok=(1, 2))
+        done = update("run", ok=(1, 2))
     finally:
         update.cluster.run(RUNNER, *change, "true")
     assert any("web2" in line and "allow-migrate" in line for line in (done.out + done.err).splitlines()), done
@@ -248,19 +249,19 @@ def test_a_node_that_does_not_come_back_stops_it_and_no_second_run_begins(update
     cluster, lab, log = update.cluster, update.cluster.lab, tmp_path / "run.txt"
     before = update.versions()
     version = update.publish(PACKAGE, KERNEL)
-    argv = lab.enter_argv(RUNNER, "/usr/bin/python3", "-c", IMPATIENT, "update", "run", LAST_WORDS)
+    argv = lab.enter_argv(RUNNER, "/usr/bin/python3", "-c", IMPATIENT, "update", "run")
     pid = cluster.host.start(*argv, log=str(log))
     cluster.wait("it reboots", lambda: f"{FIRST}: rebooting" in log.read_text(), limit=600)
     lab.power(FIRST, "off")
     try:
-        assert RUNNER in update("run", "--continue", LAST_WORDS, node="n3", ok=(2,)).err
+        assert RUNNER in update("run", "--continue", node="n3", ok=(2,)).err
         assert cluster.wait("it stops", lambda: cluster.host.wait(pid, timeout=1.0)) == 1
         assert "after its reboot (look at its console)" in log.read_text()
         assert [node["phase"] for node in update.status("n3")["nodes"]] == ["rebooting", "waiting", "waiting"]
     finally:
         lab.power(FIRST, "on")
     lab.wait_booted(FIRST)
-    update("run", "--continue", "--pause", LAST_WORDS)
+    update("run", "--continue", "--pause")
     assert update.versions() == {**before, FIRST: version}
 
 

@@ -36,7 +36,7 @@ def drill(logged_in, build):
         open_gates(pair)
         about = catalogue.find_drill(name)
         whom = pair.plan.name if about.aim == CLUSTER else target
-        words = ["--despite", "room", f"--limit={pair.limit:.0f}", "--json", *more]
+        words = [f"--limit={pair.limit:.0f}", "--json", *more]
         words += ["--node", target] if about.aim != CLUSTER else []
         words += ["--destructive", "--confirm", whom] if about.is_destructive else []
         argv = ("kvmha", "drill", "run", name, *words)

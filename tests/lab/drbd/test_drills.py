@@ -63,7 +63,7 @@ def test_a_guest_that_migrates_away_from_a_failed_disk_breaks_no_invariant(guest
 @ONLY_8_4
 def test_a_copy_whose_node_boots_before_it_gives_way_does_so_when_it_is_back(pair, logged_in):
     here, there = pair.sides()
-    words = ("split-brain", "--node", there, "--destructive", "--confirm", there, "--despite", "room")
+    words = ("split-brain", "--node", there, "--destructive", "--confirm", there)
     open_gates(pair)
     pair.run(here, "systemd-run", "--quiet", "--collect", "kvmha", "drill", "run", *words)
     pair.wait("the two have parted", lambda: pair.replica(here).connection == "StandAlone")

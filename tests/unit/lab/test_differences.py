@@ -13,7 +13,7 @@ from kvmha.lab.plan import CONTAINER, DISK, UML, VAGRANT, make_plan
 from tests import differences
 
 LAYOUT = re.compile(
-    r"cluster|nodes\.(name|addresses|migration_address)|replication\.(version|link)|sbd\.(devices|module)"
+    r"cluster|nodes\.(name|addresses|migration_address|memory)|replication\.(version|link)|sbd\.(devices|module)"
     r"|nodes\.fencing\.(agent|options\.(ip|username|password|lanplus|cipher))|quorum\.device\.host"
     r"|guests\.(name|config|prefers|nodes|disks|memory)|drbd\.(name|minor|disk|port|nodes|diskless)"
     r"|floating_ips\.(name|ip|cidr_netmask|nic|follows)"
