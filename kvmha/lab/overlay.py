@@ -14,7 +14,7 @@ from kvmha.lab import container, nfs, uml, vagrant
 from kvmha.lab.guest import CONFIG_FOLDER, FOLDER, domain_xml
 from kvmha.lab.image import isolated_argv
 from kvmha.lab.kvmha_package import with_agents
-from kvmha.lab.plan import LINKS, UML, LabError
+from kvmha.lab.plan import LINKS, UML, VAGRANT, LabError
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -50,7 +50,8 @@ def make_overlay(host: Host, plan: LabPlan, image: Image, kit: GuestFiles, packa
     host.write(f"{upper}/etc/hosts", render_hosts(plan))
     for guest in plan.guests:
         if plan.has_kernels:
-            domain = uml.guest_xml(guest, suite=plan.suite)
+            has_kvm = plan.kernel == VAGRANT and vagrant.machines_have_kvm(host, is_emulated=not kit.kvm)
+            domain = uml.guest_xml(guest, suite=plan.suite, kvm=has_kvm)
         else:
             domain = domain_xml(guest, suite=plan.suite, kvm=kit.kvm)
         host.write(f"{upper}{CONFIG_FOLDER}/{guest.name}.xml", domain)

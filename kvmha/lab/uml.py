@@ -289,12 +289,12 @@ def install_drbd_modules(image: Image, source: str, layer: str) -> None:
         _write(f"{layer}/usr/lib/modules/{release}/updates/{name}", content)
 
 
-def guest_xml(guest: GuestPlan, *, suite: str) -> str:
-    """Return the libvirt domain of a guest in such nodes, with its disk on DRBD or NFS; there is no KVM in them."""
+def guest_xml(guest: GuestPlan, *, suite: str, kvm: bool = False) -> str:
+    """Return the libvirt domain of a guest in nodes with kernels of their own, with its disk on DRBD or NFS."""
     return domain_xml(
         guest,
         suite=suite,
-        kvm=False,
+        kvm=kvm,
         disk=guest.image or GUEST_DISK,
         memory_mib=guest_memory_mib(guest),
         code_mib=GUEST_CODE_MIB,

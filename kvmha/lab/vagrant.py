@@ -36,6 +36,9 @@ SBD_MIB = 16
 DATA_DISK = "/dev/vdb"
 SBD_DISK = "/dev/vdc"
 
+NESTING = ("/sys/module/kvm_amd/parameters/nested", "/sys/module/kvm_intel/parameters/nested")
+"""Where the host's KVM says whether its guests may have guests."""
+
 WATCHDOG_S = 20
 """After how long without a sign of life a watchdog resets its machine, which may have a fifth of a slow processor."""
 
@@ -83,6 +86,11 @@ def start(host: Host, plan: LabPlan, node: NodePlan) -> None:
     lab_libvirt.virsh(host, plan, "start", name)
     # libvirt has made the cables again, and joined all of them.
     network.set_links(host, plan, node, network.cut_links(host, node), is_joined=False)
+
+
+def machines_have_kvm(host: Host, *, is_emulated: bool) -> bool:
+    """Tell whether guests can run under KVM in the machines. An emulated processor has AMD's virtualization."""
+    return is_emulated or any(host.exists(path) and host.read(path).strip() in ("1", "Y") for path in NESTING)
 
 
 def domain_name(node: NodePlan) -> str:

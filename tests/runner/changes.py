@@ -51,7 +51,7 @@ TESTS = {
     "lab/drbd/snapshot*",
     "kvmha/features/update/": "unit/features/update/report_page lab/update",
     "kvmha/firmware/": "lab/firmware zoo/*",
-    "kvmha/lab/": "lab/lab lab/debian_13 lab/failover lab/invariants lab/main_story lab/rack*",
+    "kvmha/lab/": "lab/lab lab/debian_13 lab/failover lab/invariants lab/main_story lab/rack* lab/*vagrant*",
     "kvmha/nodes/": "lab/apply_by_ssh lab/log_and_page lab/logins",
     "kvmha/ocf/": "lab/acceptance",
     "kvmha/policy/": "contract/quorum contract/status_generated lab/scheduler/* sim/*",
@@ -80,6 +80,7 @@ TESTS = {
     "packaging/prometheus/": "contract/recorded_metrics lab/monitoring",
     "packaging/selinux/": "lab/drbd/selinux contract/packages",
     "tests/sim/tools/": "sim/* lab/*played_*",
+    "vagrant/": "lab/*vagrant* lab/drbd/under_kvm",
 }
 
 

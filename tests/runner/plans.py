@@ -205,6 +205,11 @@ def plan_debian_testing():
     return [[[IMAGE_TESTING], [PACKAGE]], [[on_testing]]]
 
 
+def plan_vagrant(files):
+    """Return the run of these files on virtual machines; ./dev installs Vagrant for it."""
+    return [[[Stage("vagrant", ("./dev", "test", "--vagrant", "--all", *files))]]]
+
+
 def _plan_debian_13():
     """Return the steps for Debian 13. In the tests' own mounts, its restic lies over that of this machine."""
     stories = [f"tests/{story}".partition("::") for story in STORIES]

@@ -34,7 +34,13 @@ DEBIAN_TESTING = "debian-testing"
 PYTHONS = {f"python-{version}": version for version in ("3.9", "3.10", "3.12", "3.13", "3.14")}
 """The parts with the quick tests on each other Python. On 3.11, that of Debian 12, they are in the part ``verbs``."""
 
-PARTS = (VERBS, *STORIES, DEBIAN_TESTING, *PYTHONS)
+ON_VAGRANT = {
+    "vagrant": ("tests/lab/drbd/test_vagrant_drill.py", "tests/lab/drbd/test_under_kvm.py"),
+    "vagrant-by-hand": ("tests/lab/test_vagrant_by_hand.py",),
+}
+"""The parts that type vagrant/README.md, and run a Linux under KVM. Their time comes on top of the four hours."""
+
+PARTS = (VERBS, *STORIES, DEBIAN_TESTING, *PYTHONS, *ON_VAGRANT)
 
 SOURCES = dict.fromkeys((DEBIAN_TESTING, *PYTHONS), ("agents/", "handlers/", "kvmha/", "setup.cfg"))
 """These parts are about versions and not about a feature, so any change of the code makes them due."""
@@ -46,6 +52,8 @@ def plan_part(part, files):
         return plans.plan_python(PYTHONS[part])
     if part == DEBIAN_TESTING:
         return plans.plan_debian_testing()
+    if part in ON_VAGRANT:
+        return plans.plan_vagrant(ON_VAGRANT[part])
     return plans.plan_ordinary(files) if part == VERBS else plans.plan_all(STORIES[part])
 
 

@@ -29,7 +29,7 @@ LAB, MADE = pytest.StashKey(), pytest.StashKey()
 """The lab, and the lab if this session has made it."""
 
 
-FIRST = ("guests_pair", "nfs_pair")
+FIRST = ("untouched_pair", "guests_pair", "nfs_pair")
 
 ALARM = re.compile(r"will be fenced|[Pp]rocessor failed|timed out after|Kernel panic|Out of memory|softdog: Init")
 
@@ -126,6 +126,12 @@ def no_denials(request):
     yield
     if "uml_lab" in request.fixturenames and LAB in request.session.stash:
         assert Pair(request.session.stash[LAB], Host()).new_denials() == []
+
+
+@pytest.fixture
+def untouched_pair(uml_lab):
+    """The pair as kvmha lab up leaves it: its test is the first."""
+    return Pair(uml_lab, Host())
 
 
 @pytest.fixture

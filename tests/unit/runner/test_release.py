@@ -38,6 +38,7 @@ def list_due(tested, checkout):
         ("kvmha/resources/drbd/stop.py", ["verbs", "pair", "pair-faults", *VERSIONS]),
         ("setup.cfg", VERSIONS),
         ("tests/lab/drbd/test_pair_migrations.py", ["pair-faults"]),
+        ("vagrant/README.md", ["verbs", "vagrant", "vagrant-by-hand"]),
     ],
 )
 def test_a_result_stands_until_something_changes_that_is_mapped_to_its_part(tested, checkout, path, due):
