@@ -27,6 +27,7 @@ NO_MESSAGES = {
     ("actions/images/node_copies.py", "invalid choice"): "argparse's",
     ("features/imports/sources.py", "does not exist"): "Proxmox's",
     ("actions/backup_store/repository.py", "export "): "a shell's",
+    ("policy/drill_gates.py", "timed out"): "ssh's",
 }
 
 CUTS = {*SEARCHES, "split", "rsplit", "compile"}
