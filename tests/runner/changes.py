@@ -49,7 +49,7 @@ TESTS = {
     "kvmha/features/site/": "site/* contract/nsupdate_hook backups/last_backup lab/*site* lab/drbd/second_site",
     "kvmha/features/snapshots/": "backups/image_snapshots backups/ceph_pool zoo/* lab/image_snapshots "
     "lab/drbd/snapshot*",
-    "kvmha/features/update/": "unit/features/update/report_page lab/update",
+    "kvmha/features/update/": "unit/features/update/report_page lab/update lab/upgrade_from_*",
     "kvmha/firmware/": "lab/firmware zoo/*",
     "kvmha/lab/": "lab/lab lab/debian_13 lab/failover lab/invariants lab/main_story lab/rack* lab/*vagrant*",
     "kvmha/nodes/": "lab/apply_by_ssh lab/log_and_page lab/logins",
@@ -73,7 +73,7 @@ TESTS = {
     "cluster-templates/": "contract/templates lab/contract_in_node lab/failover lab/rendered_scripts",
     "cockpit/": "lab/cockpit* contract/page_programs unit/cockpit_remedies",
     "handlers/": "lab/drbd/faults",
-    "packaging/": "contract/packages lab/package_split lab/upgrade lab/release_upgrade lab/site_upgrade "
+    "packaging/": "contract/packages lab/package_split lab/upgrade* lab/release_upgrade lab/site_upgrade "
     "lab/drbd/agents_alone",
     "packaging/ansible/": "lab/ansible",
     "packaging/firewalld/": "contract/other_systems contract/packages",
