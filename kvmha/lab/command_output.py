@@ -44,7 +44,9 @@ def run_by_line(
                 continue
             chunk = os.read(fd, 65536)
             *lines, rest = (rest + chunk).split(b"\n")
-            for line in lines if chunk else [*lines, rest]:
+            if not chunk:
+                lines.append(rest)
+            for line in lines:
                 on_line(line.decode("utf-8", "replace"))
             if not chunk:
                 code = host.wait(pid, timeout=max(deadline - host.now(), EXIT_TIMEOUT_S))

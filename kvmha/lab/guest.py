@@ -315,7 +315,8 @@ def _test_boot(host: Host, image: Image, folder: str, progress: Progress) -> Non
 
     /dev/kvm may be there, and open, and yet hang at the guest's first instruction, where the machine is itself a guest.
     """
-    for accelerator in (["kvm"] if has_whole_kvm(host) else []) + ["tcg"]:
+    accelerators = ("kvm", "tcg") if has_whole_kvm(host) else ("tcg",)
+    for accelerator in accelerators:
         progress("guest", f"booting one by {accelerator}")
         if _boots(host, image, folder, accelerator):
             host.write(f"{folder}/accelerator", accelerator)

@@ -177,7 +177,8 @@ class Command:
 
     def kill(self) -> None:
         """End the command and its group, as those of a client that has gone."""
-        for signal in (SIGHUP, SIGKILL) if self.is_terminal else (SIGKILL,):
+        signals = (SIGHUP, SIGKILL) if self.is_terminal else (SIGKILL,)
+        for signal in signals:
             try:
                 os.killpg(self.pid, signal)
             except OSError:

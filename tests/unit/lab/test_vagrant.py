@@ -10,6 +10,7 @@ import pathlib
 import pwd
 import re
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -73,11 +74,12 @@ def test_a_vagrant_that_does_not_work_says_why():
 def test_the_question_whether_vagrant_works_leaves_nothing_in_anybodys_home(tmp_path, monkeypatch):
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("VAGRANT_HOME", str(tmp_path / "own"))
-    home = pwd.getpwuid(os.getuid()).pw_dir
-    before = os.listdir(home)
+    # The user nobody has a home that does not exist.
+    home = Path(pwd.getpwuid(os.getuid()).pw_dir)
+    before = set(home.glob("*"))
     vagrant_error(Host())
     assert list(tmp_path.iterdir()) == []
-    assert sorted(os.listdir(home)) == sorted(before)
+    assert set(home.glob("*")) == before
 
 
 def test_too_little_memory_is_told_with_what_is_needed():
