@@ -18,7 +18,7 @@ from tests.sim.guest_stories import edit_cib, virsh
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.moments import held
 from tests.sim.refusals import (
-    assert_run_refused,
+    assert_refused,
     change_backup,
     edit_definition,
     edit_description,
@@ -66,7 +66,7 @@ def kill_when(world, line, is_reached):
 def test_the_way_back_does_not_overwrite_a_disk_that_is_shared_at_home():
     world = switched()
     edit_definition(world, "web1", "<target dev='vdb'", "<shareable/><target dev='vdb'")
-    assert_run_refused(world, BACK, "vdb cannot be overwritten at demo: other guests may write to it", node="b1")
+    assert_refused(world, BACK, "vdb cannot be overwritten at demo: other guests may write to it", node="b1")
 
 
 def test_a_guest_does_not_go_back_to_a_backup_of_an_earlier_guest_of_its_name():
@@ -77,7 +77,7 @@ def test_a_guest_does_not_go_back_to_a_backup_of_an_earlier_guest_of_its_name():
     expect(world, "n1", "backup run web1")
     expect(world, "b1", "site pull")
     for choice in (f"--at {EARLIER}", f"--id {earlier}"):
-        assert_run_refused(world, f"{SWITCH} {choice}", "belongs to another guest of that name", node="b1")
+        assert_refused(world, f"{SWITCH} {choice}", "belongs to another guest of that name", node="b1")
 
 
 def test_a_switch_that_has_begun_does_not_pull_a_later_guest_of_that_name():
@@ -139,7 +139,7 @@ def test_a_backup_that_lacks_a_piece_makes_no_first_replica():
     world = backed_up()
     damage_newest(world)
     assert NOT_WHOLE in world.kvmha("b1", "site pull", rc=1).err
-    assert_run_refused(world, SWITCH, "has no complete site replica yet", node="b1")
+    assert_refused(world, SWITCH, "has no complete site replica yet", node="b1")
 
 
 def test_a_backup_of_another_cluster_is_not_written_to_a_replica():
@@ -167,7 +167,7 @@ def test_a_pull_makes_no_second_repository_where_the_first_is_not_mounted():
 def test_the_backup_that_a_replica_holds_is_not_removed():
     world = with_later_backup()
     backup = sites.read_replicas(world)["web1"].backup
-    assert_run_refused(world, f"backup remove web1 {backup} --confirm web1", "its site replica needs backup", node="b1")
+    assert_refused(world, f"backup remove web1 {backup} --confirm web1", "its site replica needs backup", node="b1")
     assert sites.read_backups(world, STANDBY)[-1][0].id == backup
 
 
@@ -177,7 +177,7 @@ def test_a_guest_of_the_standby_is_not_mixed_up_with_a_replica_of_its_name():
     world.nodes["b1"].files.put("/root/web1.xml", xml)
     expect(world, "b1", "guest add /root/web1.xml --override")
     assert_not_pulled(world, "lyon has its own web1")
-    assert_run_refused(world, SWITCH, "this cluster has another resource of that name", node="b1")
+    assert_refused(world, SWITCH, "this cluster has another resource of that name", node="b1")
 
 
 # --------------------------------------------------------------------- switches
@@ -186,25 +186,25 @@ def test_a_guest_of_the_standby_is_not_mixed_up_with_a_replica_of_its_name():
 def test_a_home_stops_no_guest_for_a_site_that_is_not_its_standby():
     world = replicated()
     edit_description(world, "n1", "standby: lyon", "standby: paris")
-    assert_run_refused(world, SWITCH, "its other site is paris", node="b1")
+    assert_refused(world, SWITCH, "its other site is paris", node="b1")
 
 
 def test_a_home_stops_no_guest_for_a_request_to_another_cluster():
     world = replicated()
     edit_description(world, "b1", "of: demo", "of: paris")
-    assert_run_refused(world, SWITCH, "this host belongs to demo", node="b1")
+    assert_refused(world, SWITCH, "this host belongs to demo", node="b1")
 
 
 def test_no_guest_is_stopped_for_a_switch_whose_hook_is_missing():
     world = replicated()
     edit_description(world, "b1", "of: demo", "of: demo, hook: /usr/local/sbin/announce")
-    assert_run_refused(world, SWITCH, "site.hook: no such program", node="b1")
+    assert_refused(world, SWITCH, "site.hook: no such program", node="b1")
 
 
 def test_a_guest_in_maintenance_is_not_switched():
     world = replicated()
     set_by_hand(world, "web1", "is-managed", "false")
-    assert_run_refused(world, SWITCH, "not managed by the cluster", node="b1")
+    assert_refused(world, SWITCH, "not managed by the cluster", node="b1")
 
 
 def test_a_paused_guest_is_not_switched():
@@ -256,7 +256,7 @@ def test_no_guest_is_stopped_to_go_back_with_a_disk_that_its_backup_would_lack(c
     expect(world, "b1", change)
     first, _records = sites.read_backups(world, STANDBY)[0]
     message = f"vdb would be overwritten, and is not in any backup here ({remedy}"
-    assert_run_refused(world, f"{SWITCH} --id {first.id}", message, node="b1")
+    assert_refused(world, f"{SWITCH} --id {first.id}", message, node="b1")
 
 
 def test_a_guest_that_is_enabled_at_home_during_its_final_backup_is_not_switched():
@@ -274,13 +274,13 @@ def test_the_newest_data_of_a_guest_that_the_standby_has_removed_are_not_given_u
     world.guests.allow("web1", STOP)
     expect(world, "b1", "guest remove web1")
     first, _records = sites.read_backups(world, STANDBY)[0]
-    assert_run_refused(world, f"{SWITCH} --id {first.id}", "its newest data cannot be backed up", node="b1")
-    assert_run_refused(world, BACK, "has run at lyon, and is no longer a guest there", node="b1")
-    assert_run_refused(world, "site forget web1 --confirm web1", "is not a guest of lyon yet", node="b1")
+    assert_refused(world, f"{SWITCH} --id {first.id}", "its newest data cannot be backed up", node="b1")
+    assert_refused(world, BACK, "has run at lyon, and is no longer a guest there", node="b1")
+    assert_refused(world, "site forget web1 --confirm web1", "is not a guest of lyon yet", node="b1")
 
 
 def test_a_guest_that_both_sites_have_is_not_forgotten():
-    assert_run_refused(switched(), "site forget web1 --confirm web1", "demo still has it", node="b1")
+    assert_refused(switched(), "site forget web1 --confirm web1", "demo still has it", node="b1")
 
 
 # ----------------------------------------------------------------- the way back
@@ -289,15 +289,15 @@ def test_a_guest_that_both_sites_have_is_not_forgotten():
 def test_no_guest_is_stopped_for_a_way_back_to_a_home_in_maintenance():
     world = switched()
     set_by_hand(world, "web1", "is-managed", "false")
-    assert_run_refused(world, BACK, "not managed by the cluster demo", node="b1")
+    assert_refused(world, BACK, "not managed by the cluster demo", node="b1")
 
 
 def test_a_guest_that_was_given_back_can_only_complete_its_way():
     world = switched()
     world.guests.allow("web1", END, STOP)
     kill_when(world, BACK, lambda replica: replica.stage == RELEASED)
-    assert_run_refused(world, SWITCH, "has been given back to its home site", node="b1")
-    assert_run_refused(world, f"{BACK} --keep home", "too late for --keep home", node="b1")
+    assert_refused(world, SWITCH, "has been given back to its home site", node="b1")
+    assert_refused(world, f"{BACK} --keep home", "too late for --keep home", node="b1")
 
 
 @pytest.mark.parametrize(
@@ -316,17 +316,17 @@ def test_no_guest_is_stopped_for_a_way_back_to_disks_that_cannot_take_its_data(c
 
 
 def test_the_disks_of_a_guest_that_has_left_are_not_restored_at_home():
-    assert_run_refused(switched(), "backup restore web1 --confirm web1", "has left for another site")
+    assert_refused(switched(), "backup restore web1 --confirm web1", "has left for another site")
 
 
 def test_a_guest_whose_memory_would_be_saved_is_not_switched():
     world = replicated()
     expect(world, "n1", f"guest set web1 options.snapshot={clusters.SHARED} --override")
-    assert_run_refused(world, SWITCH, "backups do not include saved memory", node="b1")
+    assert_refused(world, SWITCH, "backups do not include saved memory", node="b1")
 
 
 def test_no_guest_is_stopped_for_a_way_back_to_a_home_that_has_removed_it():
-    assert_run_refused(removed_at_home(), BACK, "demo has no guest with the UUID", node="b1")
+    assert_refused(removed_at_home(), BACK, "demo has no guest with the UUID", node="b1")
 
 
 def test_no_guest_is_stopped_for_a_way_back_that_its_home_cannot_fetch():

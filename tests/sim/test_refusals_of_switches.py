@@ -27,7 +27,7 @@ from tests.sim import clusters, invariants, sites
 from tests.sim.guest_stories import edit_cib
 from tests.sim.guests import END, STOP
 from tests.sim.moments import held_at_call
-from tests.sim.refusals import assert_call_refused, assert_run_refused, kill_before
+from tests.sim.refusals import assert_call_refused, assert_refused, kill_before
 from tests.sim.sites import HOME, STANDBY, expect
 from tests.sim.tools import images
 from tests.sim.tools.qemu import Habits
@@ -103,7 +103,7 @@ def test_no_guest_is_stopped_at_a_home_whose_clock_is_wrong(monkeypatch, seconds
     with monkeypatch.context() as patch:
         for name in sites.NODES[HOME]:
             patch.setattr(world.nodes[name].host, "wall_clock", lambda: world.wall_clock() + seconds)
-        assert_run_refused(world, SWITCH, f"{message} (set the clocks", node="b1")
+        assert_refused(world, SWITCH, f"{message} (set the clocks", node="b1")
 
 
 def test_a_guest_that_migrates_before_its_final_backup_is_not_stopped():
@@ -196,7 +196,7 @@ def test_a_replica_that_was_made_a_guest_by_hand_is_neither_written_nor_deleted(
     world = with_same_uuid("web1")
     disks = sites.read_replica_disks(world, "web1")
     assert_call_refused(world, finish, "already has a guest with the same UUID", node="b1")
-    assert_run_refused(world, "site forget web1 --confirm web1", "is a guest of lyon", node="b1")
+    assert_refused(world, "site forget web1 --confirm web1", "is a guest of lyon", node="b1")
     assert sites.read_replica_disks(world, "web1") == disks
 
 
@@ -207,11 +207,11 @@ def test_no_guest_is_stopped_for_a_replica_whose_disk_is_being_deleted():
 
     world = replicated()
     edit_standby(world, begin_deletion)
-    assert_run_refused(world, SWITCH, "is no longer in any pool", node="b1")
+    assert_refused(world, SWITCH, "is no longer in any pool", node="b1")
 
 
 def test_no_guest_is_stopped_for_a_standby_that_could_not_start_it():
-    assert_run_refused(with_same_uuid("other"), SWITCH, "has the UUID of other", node="b1")
+    assert_refused(with_same_uuid("other"), SWITCH, "has the UUID of other", node="b1")
 
 
 def test_a_guest_is_not_added_from_a_backup_while_the_records_of_the_site_cannot_be_read():
@@ -223,7 +223,7 @@ def test_a_guest_is_not_added_from_a_backup_while_the_records_of_the_site_cannot
     world = replicated()
     world.watchers.remove(sites.check_replicas)
     edit_standby(world, damage)
-    assert_run_refused(
+    assert_refused(
         world,
         "backup restore web1 --add pool=one --confirm web1",
         "cannot tell whether it runs at another site",
@@ -310,7 +310,7 @@ def test_a_replica_whose_switch_has_begun_is_neither_renamed_nor_made_a_second_t
 def test_no_guest_is_stopped_to_go_back_to_a_backup_whose_date_cannot_be_trusted(monkeypatch):
     world = with_later_backup()
     monkeypatch.setattr(earlier_point, "list_backdated", list)
-    assert_run_refused(world, f"{SWITCH} --at {EARLIER}", "--at cannot trust the date of backup", node="b1")
+    assert_refused(world, f"{SWITCH} --at {EARLIER}", "--at cannot trust the date of backup", node="b1")
 
 
 def test_a_guest_whose_writes_cannot_be_counted_is_not_taken_for_shut_down(monkeypatch):
@@ -363,7 +363,7 @@ def test_a_guest_that_fits_on_no_node_of_the_standby_is_not_switched():
     world = replicated()
     take_capacity(world)
     world.settle()
-    assert_run_refused(world, SWITCH, "web1: no node has capacity for it", node="b1")
+    assert_refused(world, SWITCH, "web1: no node has capacity for it", node="b1")
 
 
 @pytest.mark.parametrize("is_set_back", [False, True])
