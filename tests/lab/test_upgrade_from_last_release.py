@@ -113,6 +113,7 @@ def test_packages_are_installed_on_both_nodes_in_the_middle_of_a_drain(pair, tmp
     for pid, log in (*installs.values(), drain):
         assert host.wait(pid, timeout=900) == 0, log.read_text()
     assert "waiting until the agents' actions under way are over" in installs["n1"][1].read_text()
-    assert set(pair.guest_nodes().values()) == {("n2",)}
+    places = pair.settled()
+    assert {places[guest] for guest in pair.guests} == {("n2",)}
     pair.run("n1", "kvmha", "undrain", "n1", timeout=600)
     assert_upgraded(pair, boots)
