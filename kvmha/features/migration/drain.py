@@ -16,7 +16,7 @@ from kvmha.errors import UserError, advise_again
 from kvmha.features.migration import disks, placement_check
 from kvmha.features.migration.context import PRIMARY_AGENT, MigrationContext
 from kvmha.features.migration.pacemaker_move import PacemakerMove
-from kvmha.features.migration.prediction import predict_for_guest
+from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight
 from kvmha.features.migration.supervision import abort_moves, clean_up, forget_migrations, wait_for_moves
 from kvmha.host import CommandError
@@ -147,6 +147,7 @@ def plan_drain(
     free_pages_mib: dict[str, dict[int, float]] = {}
     drain_guests = []
     guests = context.guests_on(node)
+    dirty_rates = measure_dirty_rates(guests) if measures else {}
     for number, guest in enumerate(guests, 1):
         if on_guest is not None:
             on_guest(guest.name, number, len(guests))
@@ -156,7 +157,9 @@ def plan_drain(
             # Each guest has the pools asked for that it needs itself.
             free_pages_mib[view.target] = {**view.there.free_pages_mib, **free_pages_mib.get(view.target, {})}
         drain_guests.append(
-            _plan_guest(guest, views, predictions, measures=measures, is_recorded=not context.is_dry_run)
+            _plan_guest(
+                guest, views, predictions, dirty_mib_s=dirty_rates.get(guest.name), is_recorded=not context.is_dry_run
+            )
         )
     limit = context.cib.properties.get("migration-limit", "")
     inputs: dict[str, Any] = {
@@ -202,7 +205,7 @@ def _plan_guest(
     views: Sequence[PreflightContext],
     predictions: dict[tuple[str, str], MigrationPrediction],
     *,
-    measures: bool,
+    dirty_mib_s: float | None,
     is_recorded: bool,
 ) -> DrainGuest:
     """Return what the plan needs of a guest, and add what its live migrations take to ``predictions``."""
@@ -217,7 +220,7 @@ def _plan_guest(
                 guest,
                 view.path,
                 memory_mib=memory_mib,
-                measures=measures and not candidates,
+                dirty_mib_s=dirty_mib_s,
                 target=view.target if is_recorded else "",
             )
             predictions[guest.name, view.target] = prediction

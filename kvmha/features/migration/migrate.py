@@ -10,7 +10,7 @@ from kvmha.errors import UserError
 from kvmha.features.migration import disks, guest_check, placement_check
 from kvmha.features.migration.disk_copy import DiskCopy
 from kvmha.features.migration.pacemaker_move import MOVED, PacemakerMove
-from kvmha.features.migration.prediction import predict_for_guest
+from kvmha.features.migration.prediction import measure_dirty_mib_s, predict_for_guest
 from kvmha.features.migration.preflight import choose_target
 from kvmha.features.migration.supervision import run_move
 from kvmha.interruption import Undisturbed
@@ -107,7 +107,8 @@ def predict_planned(
     if plan.is_cold or not view.guest.memory_mib:
         return None
     target = "" if context.is_dry_run else view.target
-    return predict_for_guest(guest, view.path, memory_mib=view.guest.memory_mib, measures=measures, target=target)
+    dirty_mib_s = measure_dirty_mib_s(guest) if measures else None
+    return predict_for_guest(guest, view.path, memory_mib=view.guest.memory_mib, dirty_mib_s=dirty_mib_s, target=target)
 
 
 def refuse_impossible(preflight: Preflight, *, may_be_cold: bool) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
-from kvmha.features.migration.prediction import predict_for_guest
+from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight, record_preflight
 from kvmha.policy import migration_devices
 from kvmha.policy.migration_preflight import judge_migration
@@ -30,6 +30,7 @@ def judge_targets(
     """
     targets = [context.check_node(target)] if target else [node for node in context.nodes if (node,) != guest.nodes]
     results: list[tuple[Preflight, MigrationPrediction | None]] = []
+    dirty_mib_s = measure_dirty_rates((guest,)).get(guest.name) if measures else None
     for node in targets:
         view = gather_preflight(context, guest, node)
         preflight = judge_migration(view)
@@ -37,7 +38,7 @@ def judge_targets(
         prediction = None
         memory_mib = view.guest.memory_mib
         if preflight.verdict == migration_devices.LIVE and memory_mib:
-            prediction = predict_for_guest(guest, view.path, memory_mib=memory_mib, measures=measures and not results)
+            prediction = predict_for_guest(guest, view.path, memory_mib=memory_mib, dirty_mib_s=dirty_mib_s)
         results.append((preflight, prediction))
     return results
 

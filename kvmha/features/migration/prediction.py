@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.host import CommandError
+from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import migration_prediction
 from kvmha.policy.timing import DEFAULT_BANDWIDTH_MIB_S
 from kvmha.resources.virtual_domain import migration_history, migration_parameters
 from kvmha.resources.virtual_domain.migration_history import touched_memory_mib
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from typing import Any
 
     from kvmha.features.migration.context import GuestResource
@@ -20,13 +23,10 @@ if TYPE_CHECKING:
 
 
 def predict_for_guest(
-    guest: GuestResource, path: MigrationPath, *, memory_mib: float, measures: bool, target: str = ""
+    guest: GuestResource, path: MigrationPath, *, memory_mib: float, dirty_mib_s: float | None, target: str = ""
 ) -> MigrationPrediction:
-    """Return what a live migration of a guest takes; with a ``target`` the journal keeps it.
-
-    ``measures`` has libvirt measure for a second how fast the guest writes.
-    """
-    inputs = gather_inputs(guest, path, memory_mib=memory_mib, measures=measures)
+    """Return what a live migration of a guest takes; with a ``target`` the journal keeps it."""
+    inputs = gather_inputs(guest, path, memory_mib=memory_mib, dirty_mib_s=dirty_mib_s)
     prediction = migration_prediction.predict_migration(**inputs)
     if target:
         decision_journal.record(
@@ -41,14 +41,16 @@ def predict_for_guest(
     return prediction
 
 
-def gather_inputs(guest: GuestResource, path: MigrationPath, *, memory_mib: float, measures: bool) -> dict[str, Any]:
+def gather_inputs(
+    guest: GuestResource, path: MigrationPath, *, memory_mib: float, dirty_mib_s: float | None
+) -> dict[str, Any]:
     """Return the arguments of ``migration_prediction.predict_migration`` for a guest."""
     limit_mib_s = float(guest.param("migration_bandwidth") or guest.param("migration_speed") or 0)
     path_mib_s = path.speed_mib_s or DEFAULT_BANDWIDTH_MIB_S
     return {
         "memory_mib": memory_mib,
         "path_mib_s": min(path_mib_s, limit_mib_s) if limit_mib_s else path_mib_s,
-        "dirty_mib_s": _measure_dirty_mib_s(guest) if measures else None,
+        "dirty_mib_s": dirty_mib_s,
         "schedule": migration_parameters.schedule_of(guest),
         "limits": migration_parameters.migration_limits(
             guest, max(guest.timeout_s - migration_parameters.RESERVE_S, 1.0)
@@ -59,8 +61,15 @@ def gather_inputs(guest: GuestResource, path: MigrationPath, *, memory_mib: floa
     }
 
 
-def _measure_dirty_mib_s(guest: GuestResource) -> float | None:
-    """Return how fast a guest writes; None during a job, which uses the same log of written pages."""
+def measure_dirty_rates(guests: Sequence[GuestResource]) -> dict[str, float | None]:
+    """Measure all guests that run on one node each in the same second; return their MiB/s by their names."""
+    running = [guest for guest in guests if len(guest.nodes) == 1]
+    rates = run_parallel(*(functools.partial(measure_dirty_mib_s, guest) for guest in running))
+    return {guest.name: rate for guest, rate in zip(running, rates)}
+
+
+def measure_dirty_mib_s(guest: GuestResource) -> float | None:
+    """Measure for a second how fast a guest writes; None during a job, which uses the same log of written pages."""
     try:
         libvirt = guest.libvirt(guest.source)
         return None if libvirt.job(guest.identity) else libvirt.dirty_mib_s(guest.identity)

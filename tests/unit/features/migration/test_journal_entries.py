@@ -70,7 +70,7 @@ def test_where_a_guest_goes(host):
 def test_what_a_move_will_take(host, monkeypatch):
     monkeypatch.setattr(prediction, "gather_inputs", lambda *_words, **_options: FORECAST)
     guest = SimpleNamespace(name="web1", host=host)
-    prediction.predict_for_guest(guest, None, memory_mib=2048.0, measures=False, target="n2")
+    prediction.predict_for_guest(guest, None, memory_mib=2048.0, dirty_mib_s=None, target="n2")
     entry = written(host)
     assert (entry.kind, entry.said.partition(",")[0]) == ("forecast", "plain")
     assert decisions.repeat_decision(entry).is_same

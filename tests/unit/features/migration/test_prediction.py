@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from types import SimpleNamespace
 
 import pytest
@@ -37,37 +38,51 @@ class Libvirt:
 DEFAULTS = {"migration_schedule": "default"}
 
 
+def make_guest(libvirt, name="web1", **params):
+    return SimpleNamespace(
+        name=name,
+        nodes=("n1",),
+        source="n1",
+        host=FakeHost(),
+        identity=None,
+        timeout_s=120.0,
+        libvirt=lambda _node: libvirt,
+        param=lambda name: params.get(name, DEFAULTS.get(name, "")),
+    )
+
+
 @pytest.fixture
 def basis(mocker):
     """Return a function that makes the basis of a forecast, of a guest with these parameters."""
     mocker.patch.object(prediction, "touched_memory_mib", return_value=None)
 
-    def made(libvirt=None, path=None, *, measures=True, **params):
-        chosen = libvirt or Libvirt()
-        guest = SimpleNamespace(
-            name="web1", source="n1", host=FakeHost(), identity=None, timeout_s=120.0, libvirt=lambda _node: chosen,
-            param=lambda name: params.get(name, DEFAULTS.get(name, "")),
-        )  # fmt: skip
-        return prediction.gather_inputs(guest, path or MigrationPath(), memory_mib=256.0, measures=measures)
+    def made(path, **params):
+        return prediction.gather_inputs(make_guest(Libvirt(), **params), path, memory_mib=256.0, dirty_mib_s=None)
 
     return made
 
 
-def test_how_fast_the_guest_writes_is_measured(basis):
-    assert basis()["dirty_mib_s"] == 12.0
+def test_the_guests_of_a_host_are_measured_at_the_same_time():
+    all_have_begun = threading.Barrier(15, timeout=60)
+
+    class Waiting(Libvirt):
+        def dirty_mib_s(self, guest):
+            all_have_begun.wait()
+            return super().dirty_mib_s(guest)
+
+    guests = [make_guest(Waiting(), f"g{number}") for number in range(15)]
+    assert prediction.measure_dirty_rates(guests) == {guest.name: 12.0 for guest in guests}
 
 
 @pytest.mark.parametrize("job", ["migration out", "migration in", "dump"])
-def test_a_guest_that_has_a_job_is_not_measured_for_they_share_the_log_of_written_pages(basis, job):
+def test_a_guest_that_has_a_job_is_not_measured_for_they_share_the_log_of_written_pages(job):
     libvirt = Libvirt(job)
-    assert (basis(libvirt)["dirty_mib_s"], libvirt.measured) == (None, 0)
+    assert (prediction.measure_dirty_mib_s(make_guest(libvirt)), libvirt.measured) == (None, 0)
 
 
-def test_nor_is_one_of_which_that_was_not_asked_or_cannot_be_told(basis):
-    libvirt = Libvirt()
-    assert (basis(libvirt, measures=False)["dirty_mib_s"], libvirt.measured) == (None, 0)
+def test_nor_is_one_of_which_that_cannot_be_told():
     silent = Libvirt(is_silent=True)
-    assert (basis(silent)["dirty_mib_s"], silent.measured) == (None, 0)
+    assert (prediction.measure_dirty_mib_s(make_guest(silent)), silent.measured) == (None, 0)
 
 
 @pytest.mark.parametrize(
