@@ -1,4 +1,4 @@
-"""Actions that wait for their turn: Pacemaker lets a node run only so many at once."""
+"""Many actions on one node: Pacemaker runs only so many at once, and those share the processors."""
 
 from __future__ import annotations
 
@@ -40,3 +40,8 @@ def read_limit(snapshot: ClusterSnapshot, name: str) -> int:
 def find_action_limit(snapshot: ClusterSnapshot) -> int:
     """Return how many actions a node runs at once; 0 if that is not known."""
     return read_limit(snapshot, "node-action-limit") or ACTIONS_PER_PROCESSOR * snapshot.node_processors
+
+
+def find_slowdown(snapshot: ClusterSnapshot, at_once: float) -> float:
+    """Return by what factor each of so many starts on one node takes longer than a single one."""
+    return max(at_once / snapshot.node_processors, 1.0) if snapshot.node_processors else 1.0

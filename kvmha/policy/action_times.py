@@ -6,10 +6,11 @@ Three times go side by side: at the best, as usual, and the longest that the tim
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from kvmha.policy import timing
-from kvmha.policy.action_queue import ActionQueue, find_action_limit, read_limit
+from kvmha.policy.action_queue import ActionQueue, find_action_limit, find_slowdown, read_limit
 from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST, PRIMARY, REPLICA
 from kvmha.policy.scheduler_plan import FENCE
 from kvmha.policy.timing import TimeRange, exact_time
@@ -76,6 +77,15 @@ def expected_start_s(resource: Resource) -> float | None:
     if resource.start_s is None and resource.holds_disks:
         return USUAL_S[GUEST, "start"] + USUAL_S[PRIMARY, "start"]
     return resource.start_s
+
+
+def with_other_starts(snapshot: ClusterSnapshot, guest: Resource, starts: float) -> Resource:
+    """Return a guest with the time of its start if it is one of so many that a node is given together."""
+    at_once = min(starts, find_action_limit(snapshot) or starts)
+    factor = find_slowdown(snapshot, at_once) / find_slowdown(snapshot, guest.starts_at_once)
+    if factor == 1.0:
+        return guest
+    return guest.replace(start_s=(expected_start_s(guest) or START_USUAL_S) * factor, starts_at_once=at_once)
 
 
 def action_duration(resource: Resource | None, action: PlannedAction, bandwidth: float) -> TimeRange:
@@ -147,6 +157,9 @@ def _ends(
     queues: dict[tuple[str, str], ActionQueue] = {}
     moving = {(action.resource, action.node) for action in actions if action.operation == "migrate_to"}
     guests = [node for name, node in moving if _is_guest(resources.get(name))]
+    starts = Counter(
+        each.node for each in actions if each.operation == "start" and _is_guest(resources.get(each.resource))
+    )
     for action in _sort_by_dependency(by_id):
         # What waits for something outside the plan, or in a circle, never begins (Pacemaker: "terminated").
         before = [ends.get(name) for name in action.after]
@@ -161,6 +174,8 @@ def _ends(
             ends[action.id] = _fencing_times(fencings.get(action.node), start_time)
             continue
         resource = resources.get(action.resource.partition(":")[0])
+        if action.operation == "start" and resource is not None and resource.kind == GUEST:
+            resource = with_other_starts(snapshot, resource, starts[action.node])
         if action.is_real:
             start_time = start_time.plus(exact_time(STEP_S))
         queue = ActionQueue(0)

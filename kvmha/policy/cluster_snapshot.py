@@ -179,6 +179,8 @@ class Resource(Record):
     """It is a guest that promotes them inside its own actions."""
     start_s: float | None = None
     """What its last start took, as the cluster's history tells."""
+    starts_at_once: float = 1.0
+    """How many starts ran on the node during that one, on average and itself included."""
     stop_s: float | None = None
     start_timeout_s: float = 20.0
     stop_timeout_s: float = 20.0

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.policy import action_times, timing
+from kvmha.policy.action_queue import ActionQueue, find_action_limit
 from kvmha.policy.cluster_snapshot import PRIMARY, REPLICA
 from kvmha.policy.formats import format_duration
 from kvmha.policy.peer_data import CLIENT, EQUAL
@@ -70,12 +71,16 @@ def predict_start_s(snapshot: ClusterSnapshot, after: Mapping[str, Sequence[str]
     decided_s = action_times.time_of_decision(snapshot, timing.exact_time(election_s + PROBES_S)).usual_s
     replica_s = action_times.USUAL_S[REPLICA, "start"]
     promotion_s = action_times.USUAL_S[PRIMARY, "start"]
+    nodes = len(snapshot.members) or 1
+    queue = ActionQueue(find_action_limit(snapshot) * nodes)
     answers_s: dict[str, float] = {}
     for wave in start_waves({name: after.get(name, ()) for name in guests}):
-        for guest in (guests[name] for name in wave):
+        for name in wave:
+            guest = action_times.with_other_starts(snapshot, guests[name], len(guests) / nodes)
             start_s = timing.start_time(guest.start_timeout_s, action_times.expected_start_s(guest)).usual_s
             disks_s = replica_s + (0.0 if guest.holds_disks else promotion_s) if guest.disks else 0.0
-            runs_s = decided_s + disks_s + start_s
+            runs_s = queue.take(timing.exact_time(decided_s + disks_s)).usual_s + start_s
+            queue.hold(timing.exact_time(runs_s))
             others_s = [answers_s.get(other, 0.0) for other in after.get(guest.name, ())]
             answers_s[guest.name] = max([runs_s, *others_s]) + (guest.boot_s or 0.0)
     return round(max(answers_s.values(), default=decided_s), 1)

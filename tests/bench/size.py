@@ -99,11 +99,11 @@ def _measure_on_drbd(args, host, count, say):
 
 
 def _judge_predictions(ours: Measured) -> tuple[Aim, ...]:
-    first = median([cut.errors[0] for cut in ours.cuts])
-    last = median([cut.errors[-1] for cut in ours.cuts])
+    first = max((cut.errors[0] for cut in ours.cuts), key=abs)
+    last = max((cut.errors[-1] for cut in ours.cuts), key=abs)
     return (
-        _at_most(f"error of the first guest's prediction ({first:+.0%})", PREDICTION_ERROR, abs(first)),
-        _at_most(f"error of the last guest's prediction ({last:+.0%})", PREDICTION_ERROR, abs(last)),
+        _at_most(f"largest error of the first guest's prediction ({first:+.0%})", PREDICTION_ERROR, abs(first)),
+        _at_most(f"largest error of the last guest's prediction ({last:+.0%})", PREDICTION_ERROR, abs(last)),
     )
 
 

@@ -89,8 +89,8 @@ class Measurer:
 
     def measure(self, runs: int, idle_s: int) -> Measured:
         cuts = []
-        for _ in range(runs):
-            self._pair.spread()
+        for run in range(runs):
+            self._pair.spread(one_by_one=bool(run % 2))
             cuts.append(self._cut())
             self._say(f"a power cut: {cuts[-1].describe()}")
         self._pair.spread()

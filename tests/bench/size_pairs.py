@@ -33,6 +33,14 @@ GUEST = """\
     options: {{force_stop: true}}
 """
 
+STOP_ODD_GUESTS = """\
+<rsc_location id="bench-stop" rsc-pattern="^g[0-9]*[13579]$">
+  <rule id="bench-stop-rule" score="-INFINITY">
+    <expression id="bench-stop-everywhere" attribute="#uname" operation="defined"/>
+  </rule>
+</rsc_location>
+"""
+
 START_AT_ONCE = """\
 import concurrent.futures, libvirt, sys, time
 def start(path):
@@ -70,14 +78,6 @@ class ManyGuests:
 
     def wait_for_all(self, node: str) -> None:
         self._wait(f"not all guests run on {node}", lambda: len(self.list_guests(node)) == len(self.homes))
-
-    def spread(self) -> None:
-        """Have each guest run at its home; a new start costs less than a migration."""
-        homes = [name for name, node in self.homes.items() if node == VICTIM]
-        if self.list_guests(VICTIM) != homes:
-            self.set_property("stop-all-resources", "true")
-            self.set_property("stop-all-resources", "false")
-        self._wait("not all guests run at their homes", lambda: self.list_guests(VICTIM) == homes)
 
     def bring_back(self) -> None:
         self.lab.power(VICTIM, "on")
@@ -128,6 +128,19 @@ class PairInFiles(ManyGuests):
         switcher = failover_setups.SetupSwitcher(self.lab)
         switcher.take_up(setup, failover_setups.render_cib(setup, self._description))
 
+    def spread(self, *, one_by_one: bool = False) -> None:
+        """Start the guests of the node that will die anew, at their home; that costs less than their migrations.
+
+        Predictions rest on these starts. The other node starts none meanwhile: real nodes share no processors.
+        """
+        self.run("cibadmin", "--create", "--scope", "constraints", "--xml-text", STOP_ODD_GUESTS)
+        self.settle()
+        self.set_property("node-action-limit", "1" if one_by_one else "0")
+        self.run("cibadmin", "--delete", "--xml-text", STOP_ODD_GUESTS)
+        homes = [name for name, node in self.homes.items() if node == VICTIM]
+        self._wait("not all guests run at their homes", lambda: self.list_guests(VICTIM) == homes)
+        self.set_property("node-action-limit", "0")
+
     def start_by_libvirt(self) -> float:
         """Return the seconds in which libvirt alone starts the guests of a node, all at once."""
         self.set_property("stop-all-resources", "true")
@@ -147,8 +160,8 @@ class PairOnDrbd(ManyGuests):
             self.run("kvmha", *test_pools.create(pair, node, name, "16M"), *fields, node=node)
             self.run("kvmha", "disk", "add", name, "16M", "pool=other", node=node)
 
-    def spread(self) -> None:
-        """Migrate the guests home, as a stop of all resources would end the replicas too."""
+    def spread(self, *, one_by_one: bool = True) -> None:
+        """Migrate the guests home, always one by one."""
         disks = pool_pair.list_disks(self._pair)
         self._wait("the replicas are not in sync", lambda: all(map(self._pair.is_in_step, disks)))
         for name in self.list_guests(SURVIVOR):

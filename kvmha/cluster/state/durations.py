@@ -12,6 +12,8 @@ from kvmha.cluster.facts.fence_times import QueryTime, measured_query_times
 from kvmha.policy.median import median
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from kvmha.cluster.facts import Facts
     from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
@@ -39,25 +41,40 @@ def operation_durations(ran: tuple[OperationResult, ...]) -> dict[tuple[str, str
 
     Pacemaker keeps the last operation alone: a live migration of a guest replaces its start.
     """
-    own = _last_durations(ran)
-    agents = {result.resource.partition(":")[0]: result.agent for result in ran}
-    alike: dict[tuple[str, str], list[float]] = {}
-    for (name, operation), seconds in own.items():
-        alike.setdefault((agents[name], operation), []).append(seconds)
-    usual = {key: median(seconds) for key, seconds in alike.items()}
     durations = {}
-    for name, agent in agents.items():
-        for operation in ("start", "stop"):
-            if (name, operation) in own or (agent, operation) in usual:
-                durations[name, operation] = own.get((name, operation)) or usual[agent, operation]
+    for operation in ("start", "stop"):
+        own = {name: result.took_ms / 1000.0 for name, result in _find_last(ran, operation).items()}
+        durations.update({(name, operation): seconds for name, seconds in _with_others(ran, own).items()})
     return durations
 
 
-def _last_durations(ran: tuple[OperationResult, ...]) -> dict[tuple[str, str], float]:
-    """Return what the last good start and stop of each resource took, in seconds."""
-    durations: dict[tuple[str, str], tuple[int, float]] = {}
-    for result in ran:
-        if result.rc == 0 and result.interval_ms == 0 and result.took_ms > 0:
-            name = result.resource.partition(":")[0], result.operation
-            durations[name] = max(durations.get(name, (0, 0.0)), (result.at, result.took_ms / 1000.0))
-    return {name: seconds for name, (_at, seconds) in durations.items()}
+def count_starts_at_once(ran: tuple[OperationResult, ...]) -> dict[str, float]:
+    """Return for the starts of ``operation_durations`` how many ran on that node at once, on average."""
+    starts = _find_last(ran, "start")
+    own = {
+        name: sum(_overlap_ms(start, other) for other in starts.values() if other.node == start.node) / start.took_ms
+        for name, start in starts.items()
+    }
+    return _with_others(ran, own)
+
+
+def _overlap_ms(one: OperationResult, other: OperationResult) -> int:
+    begins = 1000 * max(one.at, other.at)
+    ends = min(1000 * one.at + one.took_ms, 1000 * other.at + other.took_ms)
+    return max(ends - begins, 0)
+
+
+def _find_last(ran: tuple[OperationResult, ...], operation: str) -> dict[str, OperationResult]:
+    """Return the last good operation of that kind, by resource."""
+    good = (each for each in ran if (each.operation, each.rc, each.interval_ms) == (operation, 0, 0) and each.took_ms)
+    return {each.resource.partition(":")[0]: each for each in sorted(good, key=lambda each: (each.at, each.took_ms))}
+
+
+def _with_others(ran: tuple[OperationResult, ...], own: Mapping[str, float]) -> dict[str, float]:
+    """Return the values, and for each resource without one the median of those with the same agent."""
+    agents = {result.resource.partition(":")[0]: result.agent for result in ran}
+    alike: dict[str, list[float]] = {}
+    for name, value in own.items():
+        alike.setdefault(agents[name], []).append(value)
+    usual = {agent: median(values) for agent, values in alike.items()}
+    return {name: own.get(name, usual[agent]) for name, agent in agents.items() if agent in usual}

@@ -65,6 +65,8 @@ def build_resources(
         )
         for resource in cib.primitives()
     ]
+    at_once = durations.count_starts_at_once(ran)
+    resources = [each.replace(starts_at_once=at_once[each.name]) if each.start_s else each for each in resources]
     failed = find_failed_migrations(ran)
     resources = [
         resource.replace(has_failed_migration=True) if resource.name in failed and len(resource.nodes) > 1 else resource

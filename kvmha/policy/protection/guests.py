@@ -39,7 +39,8 @@ def judge_guests(
         node.name: failover.predict_failover(snapshot, FailureEvent(dead=(node.name,))) for node in snapshot.members
     }
     reasons = {**stopped_resources.find_kept_stopped(snapshot), **{resource.name: resource.said for resource in down}}
-    queues = {node.name: _make_start_queue(snapshot, node.name) for node in snapshot.members}
+    limit = find_action_limit(snapshot)
+    queues = {node.name: ActionQueue(limit * _count_survivors(snapshot, node.name)) for node in snapshot.members}
     # As Pacemaker starts them: the constraint guests-without-locks-first, and then their priority.
     in_turn = sorted(snapshot.guests, key=lambda guest: (guest.lock_s > 0, -guest.priority))
     judged = {
@@ -53,9 +54,15 @@ def judge_guests(
     return tuple(_with_run_state(guest, *states[guest.name], is_blocked=guest.name in blocked) for guest in guests)
 
 
-def _make_start_queue(snapshot: ClusterSnapshot, lost: str) -> ActionQueue:
-    survivors = [node for node in snapshot.members if node.is_usable and node.name != lost]
-    return ActionQueue(find_action_limit(snapshot) * len(survivors))
+def _count_survivors(snapshot: ClusterSnapshot, lost: str) -> int:
+    return sum(node.is_usable and node.name != lost for node in snapshot.members)
+
+
+def _expect_start_s(snapshot: ClusterSnapshot, guest: Resource) -> float | None:
+    """Return what a guest's start takes beside those of the other guests of its node."""
+    (lost,) = guest.nodes
+    starts = sum(lost in other.nodes for other in snapshot.guests) / max(_count_survivors(snapshot, lost), 1)
+    return action_times.expected_start_s(action_times.with_other_starts(snapshot, guest, starts))
 
 
 def as_watched(snapshot: ClusterSnapshot, answers: run_state.LibvirtAnswers) -> ClusterSnapshot:
@@ -146,7 +153,7 @@ def _judge_guest(
         queue.take(fenced),
         boot_s=guest.boot_s,
         start_timeout_s=guest.start_timeout_s,
-        start_s=action_times.expected_start_s(guest),
+        start_s=_expect_start_s(snapshot, guest),
         lock_s=guest.lock_s,
     )
     queue.hold(recovery.started)

@@ -83,6 +83,15 @@ def test_the_guests_of_a_chain_add_their_boots():
     assert cold_start.predict_start_s(snapshot, {"web1": ["db1"]}, election_s=20.0) == pytest.approx(together + 10.0)
 
 
+def test_a_cold_start_of_many_guests_counts_their_queue():
+    def predict(count):
+        guests = tuple(WEB1.replace(name=f"web{number}") for number in range(count))
+        return cold_start.predict_start_s(WHOLE.replace(resources=guests, node_processors=2), {}, election_s=20.0)
+
+    # Ten guests for each node, four at once: three rounds, in which a start takes 4 s instead of 2 s.
+    assert predict(30) - predict(1) == pytest.approx(10.0)
+
+
 def test_without_quorum_status_names_the_missing_nodes_and_one_command():
     nodes = (NODES[0], *(node.replace(is_online=False, is_unclean=True) for node in NODES[1:]))
     status = protection.judge_protection(WHOLE.replace(nodes=nodes, is_quorate=False), now=NOW)

@@ -8,12 +8,14 @@ import pytest
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.facts.ties import Ties
+from kvmha.cluster.state import durations
 from kvmha.cluster.state.cluster import FactsCache, build_snapshot
 from kvmha.cluster.state.constraints import ConstraintReader, expression_holds
 from kvmha.cluster.state.dependencies import Dependencies
 from kvmha.policy import fencing_proof, placement
 from kvmha.policy.cluster_snapshot import INFINITY, MEMBER, REMOTE, ClusterSnapshot, add_scores, parse_score
 from kvmha.tools.pacemaker import cib, crm_mon
+from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
 CIB = """\
 <cib have-quorum="1" dc-uuid="2" validate-with="pacemaker-3.9" epoch="1" num_updates="0" admin_epoch="0">
@@ -235,6 +237,21 @@ def test_a_guest_that_has_moved_since_its_start_starts_as_long_as_others_of_its_
     assert (found.resource("web3").start_s, found.resource("web1").start_s, found.resource("web2").start_s) == (
         1.5, 1.5, None,
     )  # fmt: skip
+
+
+def test_starts_that_overlapped_on_one_node_were_at_once():
+    def start(resource, node, at, took_ms, operation="start"):
+        fields = {"agent": "a", "interval_ms": 0, "rc": 0, "call": 1, "reason": "", "can_reload": False}
+        return OperationResult(node=node, resource=resource, operation=operation, at=at, took_ms=took_ms, **fields)
+
+    ran = (
+        start("long", "n1", 100, 4000),
+        start("short", "n1", 102, 2000),
+        start("later", "n1", 104, 2000),
+        start("elsewhere", "n2", 100, 4000),
+        start("moved", "n2", 100, 90, "migrate_from"),
+    )
+    assert durations.count_starts_at_once(ran) == {"long": 1.5, "short": 2, "later": 1, "elsewhere": 1, "moved": 1.25}
 
 
 def test_the_instances_of_a_clone_are_one_and_older_roles_are_read(snapshot):
