@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy import failover, fencing_proof, level_proofs, placement, quorum
+from kvmha.policy import backup_plan, failover, fencing_proof, level_proofs, placement, quorum
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.record import Record
@@ -201,6 +201,14 @@ def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
         remedy = "install this version of kvmha there" if is_older else "see the gate reach"
         return Gate(name=MIGRATION, is_open=False, said=message, remedy=remedy)
     return Gate(name=MIGRATION, is_open=True, said="no guest is migrating or being saved")
+
+
+def judge_own_backups(snapshot: ClusterSnapshot, *, now: float) -> BackupState | None:
+    """Return whether the backups that the cluster makes are fresh; None if it makes none."""
+    states = backup_plan.judge_backups(snapshot, now=now)
+    problems = backup_plan.format_problems(states)
+    message = "; ".join(problems) or "every guest has a fresh backup"
+    return BackupState(is_fresh=not problems, said=message) if states else None
 
 
 def _backup_gate(backup: BackupState) -> Gate:

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.nodes import readiness
-from kvmha.policy import backup_plan, time_window
-from kvmha.policy.drill_gates import GATES, BackupState, DrillContext
+from kvmha.policy import time_window
+from kvmha.policy.drill_gates import GATES, BackupState, DrillContext, judge_own_backups
 from kvmha.policy.fencing_proof import format_age
 from kvmha.record import Record
 from kvmha.remedy import about
@@ -121,12 +121,8 @@ def _minute_of_day(host: Host) -> int:
 
 def check_backup(host: Host, preconditions: Preconditions, snapshot: ClusterSnapshot) -> BackupState | None:
     """Return whether there is a fresh backup; None if none is required, and the cluster makes none."""
-    checks = []
-    states = backup_plan.judge_backups(snapshot, now=host.wall_clock())
-    if states:
-        problems = backup_plan.format_problems(states)
-        message = "; ".join(problems) or "every guest has a fresh backup"
-        checks.append(BackupState(is_fresh=not problems, said=message))
+    own = judge_own_backups(snapshot, now=host.wall_clock())
+    checks = [own] if own is not None else []
     if preconditions.backup_command:
         checks.append(_run_backup_command(host, preconditions.backup_command))
     if preconditions.backup_file:

@@ -140,6 +140,7 @@ def _advise_test(
     tester = here if here in testers else testers[0]
     no_jobs: dict[str, dict[str, str]] = {node.name: {} for node in snapshot.members}
     context = drill_gates.DrillContext(here=tester, now=now or 0.0, minute=0, operations=no_jobs, tests_fencing=True)
+    context = context.replace(backup=drill_gates.judge_own_backups(snapshot, now=context.now))
     gates = drill_gates.check_gates(snapshot, context, target=target, takes_node=True)
     return advise(
         command,

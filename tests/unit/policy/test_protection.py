@@ -56,6 +56,7 @@ WHOLE = ClusterSnapshot(
     fence_paths=PATHS,
     fence_trials=TRIALS,
 )
+NO_BACKUP_YET = ClusterBackups(settings=BackupSettings(repository="/srv/backup", password_file="/etc/kvmha/backup.key"))
 
 
 def failing(*places: int) -> ClusterSnapshot:
@@ -327,6 +328,7 @@ def find_point(snapshot, name, **options):
         (("n1", "n2"), {}, "kvmha fence prove --node n2 --power-cycle"),
         (("n1",), {}, "on n2: kvmha fence prove --node n1 --power-cycle"),
         (("n2",), {"fence_trials": ()}, "when all else is well: kvmha fence prove --node n2 --power-cycle"),
+        (("n2",), {"backups": NO_BACKUP_YET}, "when all else is well: kvmha fence prove --node n2 --power-cycle"),
         (("n2",), {"fence_paths": ()}, "when n2 runs no guest: pcs stonith fence n2"),
     ],
 )
@@ -382,7 +384,8 @@ def test_a_standby_is_ended_after_the_fencing_of_a_lost_node():
     ("settings", "waits_s"),
     [
         ({}, [0, 0, 0, 0, 0]),
-        ({"node_processors": 1}, [0, 0, 0, 2, 0]),
+        ({"node_processors": 3}, [0, 0, 0, 0, 0]),
+        ({"node_processors": 1}, [2, 2, 2, 6, 2]),
         ({"node_processors": 8, "properties": {"node-action-limit": "1"}}, [0, 2, 2, 4, 0]),
     ],
 )
@@ -391,3 +394,15 @@ def test_guests_wait_for_their_turn_on_the_two_survivors_and_the_most_important_
     alone_s = protection.judge_protection(WHOLE, now=NOW).guests[0].usual_s
     status = protection.judge_protection(WHOLE.replace(resources=(*FENCES, *guests), **settings), now=NOW)
     assert [round(guest.usual_s - alone_s) for guest in status.guests] == waits_s
+
+
+@pytest.mark.parametrize(("start_s", "starts_at_once"), [(1.5, 1.0), (1.5, 2.0), (3.0, 4.0)])
+def test_fifteen_starts_share_two_processors_however_the_last_ones_were_measured(start_s, starts_at_once):
+    guest = WEB1.replace(start_s=start_s, starts_at_once=starts_at_once)
+    cluster = WHOLE.replace(node_processors=2)
+    (alone,) = protection.judge_protection(cluster.replace(resources=(*FENCES, guest)), now=NOW).guests
+    guests = [guest.replace(name=f"web{number}") for number in range(30)]
+    status = protection.judge_protection(cluster.replace(resources=(*FENCES, *guests)), now=NOW)
+    fenced_s = alone.usual_s - 1.5
+    assert status.guests[0].usual_s - fenced_s == pytest.approx(3.0, abs=0.1)
+    assert status.guests[-1].usual_s - fenced_s == pytest.approx(12.0, abs=0.1)
