@@ -151,5 +151,12 @@ def _waiting_changes(host: Host, params: Mapping[str, str], node: str, kept: Sto
     """Return what a running guest has otherwise than in its definition. Raises CommandError."""
     libvirt.import_binding()
     there = libvirt_access.connect(host, libvirt_access.node_uri(host, params, node), timeout=LIBVIRT_TIMEOUT_S)
-    now = there.live_definition(GuestIdentity(name=params["domain"]))
-    return tuple(next_start.describe_waiting(now, kept.xml, is_edited=kept.revision > 1)) if now else ()
+    guest = GuestIdentity(name=params["domain"])
+    now = there.live_definition(guest)
+    if not now:
+        return ()
+    is_edited = kept.revision > 1
+    lines = next_start.describe_waiting(now, kept.xml, is_edited=is_edited)
+    if is_edited and "<feature " in now and (started := there.migratable_definition(guest)):
+        lines += next_start.describe_dropped_features(started, kept.xml)
+    return tuple(lines)

@@ -47,6 +47,9 @@ NOT_COMPARED = (
 OF_A_NETWORK = ("bandwidth", "mtu", "port", "driver")
 """What a network of libvirt may give to an interface."""
 
+DISABLED_BY_LIBVIRT = ("intel-pt", "monitor", "pconfig")
+"""Features that QEMU has taken out of some models, and that libvirt then disables at each start (its cpu_map)."""
+
 
 def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[str]:
     """Return a line for each difference. Raises DomainXmlError.
@@ -74,6 +77,26 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
     # Those who may only watch read these lines too.
     others = differences.describe_differences(*texts, hides_texts=True, is_old_running=True)
     return lines + [f"{line}, {LATER}" for line in others if subject_of(line) not in named]
+
+
+def describe_dropped_features(started: str, xml: str) -> list[str]:
+    """Return a line for each processor feature that a guest was started with, and that its definition names no more.
+
+    ``started`` is libvirt's migratable definition: in the live one, QEMU's own features look the same.
+    """
+    then, wanted = (parse_tree(text).find("cpu") for text in (started, xml))
+    if then is None or wanted is None or wanted.get("mode") == "host-model":
+        return []
+    if then.get("check") == "full":
+        # libvirt has spelled the processor out, as it does with the host's model.
+        return []
+    named = {feature.get("name") for feature in wanted.findall("feature")}
+    policies = {feature.get("name", ""): feature.get("policy", "require") for feature in then.findall("feature")}
+    return [
+        f"cpu: feature {name} policy {policy} -> none, {LATER}"
+        for name, policy in policies.items()
+        if name not in named and not (policy == "disable" and name in DISABLED_BY_LIBVIRT)
+    ]
 
 
 def _read_main_parts(xml: str) -> dict[str, str]:

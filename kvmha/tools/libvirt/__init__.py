@@ -198,6 +198,10 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
         """Return the definition of a running guest with what is true of it at the moment; None if it is not there."""
         return self._on_domain(guest, lambda _libvirt, domain: str(domain.XMLDesc(0)))
 
+    def migratable_definition(self, guest: GuestIdentity) -> str | None:
+        """Return it with the processor that its start has asked for, without the features that QEMU has added."""
+        return self._on_domain(guest, lambda libvirt, domain: str(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE)))
+
     def running_definitions(self) -> dict[str, str]:
         """Return the definitions of all running guests as they are at the moment, by name."""
 

@@ -38,3 +38,22 @@ def test_what_libvirt_may_add_waits_if_only_the_definition_has_it(element, line)
     (waiting,) = next_start.describe_waiting(plain, richer)
     assert waiting.startswith(line)
     assert next_start.describe_waiting(richer, plain) == []
+
+
+@pytest.mark.parametrize(
+    ("started", "lines"),
+    [
+        ("<feature policy='require' name='aes'/>", ["cpu: feature aes policy require -> none, from its next start on"]),
+        ("<feature policy='disable' name='hle'/>", ["cpu: feature hle policy disable -> none, from its next start on"]),
+        ("<feature policy='disable' name='monitor'/>", []),
+        ("<feature policy='require' name='pcid'/>", []),
+    ],
+)
+def test_a_feature_waits_that_the_definition_has_lost_since_the_start(started, lines):
+    defined = DOMAIN.format(f"{CPU}<feature policy='require' name='pcid'/></cpu>")
+    assert next_start.describe_dropped_features(DOMAIN.format(f"{CPU}{started}</cpu>"), defined) == lines
+
+
+def test_features_that_libvirt_has_spelled_out_do_not_wait():
+    started = "<cpu mode='custom' check='full'><model>Haswell</model><feature policy='require' name='ss'/></cpu>"
+    assert next_start.describe_dropped_features(DOMAIN.format(started), DOMAIN.format(f"{CPU}</cpu>")) == []
