@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import hashlib
 from xml.etree.ElementTree import Element, SubElement, fromstring, tostring
-from xml.sax.saxutils import escape
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,6 +19,9 @@ NOT_IN_DIGEST = ("id", "crm_feature_set", "op-digest", "on_node", "on_node_uuid"
 
 CONTROLLER = "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx"
 """Who has asked for an action, as crm_simulate writes it."""
+
+# xml.sax.saxutils has this too, and loads half of urllib with it.
+ENTITIES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"})
 
 
 def play(text: str, graph: str, *, now: float) -> str | None:
@@ -129,5 +131,5 @@ def _digest(values: Mapping[str, str], *, is_recurring: bool) -> str:
     }
     if is_recurring and "CRM_meta_timeout" in values:
         kept["CRM_meta_timeout"] = values["CRM_meta_timeout"]
-    pairs = "".join(f' {name}="{escape(kept[name], {chr(34): "&quot;"})}"' for name in sorted(kept))
+    pairs = "".join(f' {name}="{kept[name].translate(ENTITIES)}"' for name in sorted(kept))
     return hashlib.md5(f" <parameters{pairs}/>\n".encode(), usedforsecurity=False).hexdigest()
