@@ -58,7 +58,7 @@ class Way(Record):
 
 
 SHELL = Way(key="shell", name="ocf:heartbeat, pcs resource move", guest="web2", agent="ocf:heartbeat:VirtualDomain",
-            params=(f"migration_speed={PATH_MIB_S}", "migrate_options=--tls"))  # fmt: skip
+            params=(f"migration_speed={PATH_MIB_S}", "migrate_options=--tls --migrateuri=tcp://%n"))  # fmt: skip
 OURS = Way(key="ours", name="ours, kvmha migrate", guest="web3", params=(f"migration_bandwidth={PATH_MIB_S}",))
 HYBRID = Way(key="hybrid", name="ours, post-copy allowed", guest="web1",
              params=(f"migration_bandwidth={PATH_MIB_S}", "migration_mode=hybrid"))  # fmt: skip
@@ -180,7 +180,7 @@ class Migrator:
         self._run(*hands_off, "--parameter-value", "true")
         try:
             begun = self._host.now()
-            options = ("--live", "--tls", "--bandwidth", str(PATH_MIB_S))
+            options = ("--live", "--tls", "--tls-destination", target, "--bandwidth", str(PATH_MIB_S))
             order = ("virsh", "migrate", *options, guest, f"qemu+tls://{target}/system")
             self._run(*order, at=source, timeout=TIMEOUT_S)
             return self._host.now() - begun

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 from tests.bench import migration_plot
-from tests.bench.migration_runs import COMPLETED, HYBRID, OURS, RATES, RESTARTED, SHELL, STAYED, WAYS, Run
+from tests.bench.migration_runs import COMPLETED, HYBRID, OURS, RATES, RESTARTED, SHELL, STAYED, VIRSH, WAYS, Run
 from tests.bench.speed import median
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ def aims(found: tuple[Row, ...]) -> tuple[Aim, ...]:
     hybrid = [row for row in found if row.way == HYBRID.key]
     idle = {row.way: row.gap_s for row in found if row.rate == "idle"}
     errors = [error for row in ours for error in row.errors]
-    both = idle.get(OURS.key), idle.get(SHELL.key)
+    both = idle.get(OURS.key), idle.get(VIRSH.key)
     restarted = sum(row.restarted for row in ours)
     moved = sum(row.completed + row.stayed + row.restarted for row in ours)
     arrived = sum(row.completed for row in hybrid)

@@ -33,16 +33,21 @@ def met(*moves):
 
 def test_the_aims_are_about_ours():
     good = (run("shell", "twice", RESTARTED), run("shell", "idle"), run("ours", "twice", STAYED), run("ours", "idle"),
-            run("hybrid", "twice", forecast_s=9.0, took_s=10.0))  # fmt: skip
+            run("virsh", "idle"), run("hybrid", "twice", forecast_s=9.0, took_s=10.0))  # fmt: skip
     assert met(*good) == [True, True, True, True, True]
     assert met(run("ours", "idle", RESTARTED), run("hybrid", "idle", STAYED)) == [False, False, None, None, None]
-    assert met(run("ours", "idle", gap_s=0.6), run("shell", "idle")) == [True, None, False, None, True]
+    assert met(run("ours", "idle", gap_s=0.6), run("virsh", "idle")) == [True, None, False, None, None]
+    assert met(run("ours", "idle"), run("shell", "idle", RESTARTED)) == [True, None, None, None, None]
     assert met(run("ours", "idle", forecast_s=2.0, took_s=4.0))[3] is False
     assert met() == [None] * 5
 
 
 def test_an_aim_says_what_was_measured():
-    found = aims(rows((run("ours", "idle", gap_s=0.6), run("shell", "idle"), run("hybrid", "twice", STAYED))))
+    found = aims(
+        rows(
+            (run("ours", "idle", gap_s=0.6), run("shell", "idle"), run("virsh", "idle"), run("hybrid", "twice", STAYED))
+        )
+    )
     assert [aim.measured for aim in found] == [
         "0 of 2",
         "0 of 1",
