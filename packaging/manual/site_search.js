@@ -3,18 +3,54 @@
 const SETUP = 0, QUERY = 2, RESULT = 3;
 
 // The theme takes each word as a prefix, so that "be" would find "between".
-const FILLERS = /^(a|an|and|are|be|can|cannot|do|does|for|has|how|i|in|is|it|my|not|of|on|the|to|what|when|which|with)$/;
+const FILLERS = /^(a|an|and|are|be|can|cannot|do|does|for|has|how|i|in|is|it|make|my|not|of|on|the|to|what|when|which|with)$/;
 
-// Return a query without fillers, endings, and the dashes of options, which would mean "not this word".
+// The manual's word for each thing, and what newcomers call it.
+const OWN_WORDS = {
+    "add node": /(third|another|new) (node|host)/,
+    "apart": /anti-?affinity/,
+    "cockpit": /gui|web ?(interface|ui)/,
+    "console": /vnc|spice/,
+    "controller": /ipmi|bmc|idrac|ilo/,
+    "drain": /evacuate/,
+    "drill": /test (a )?failover|failover test/,
+    "fencing": /stonith/,
+    "grow": /resize|enlarge|extend|expand|bigger|larger/,
+    "guest": /vms?|virtual machines?/,
+    "interface": /nic|(card|adapter)s?/,
+    "mail": /e-?mails?/,
+    "memory": /ram/,
+    "migrate": /vmotion|live.migrat\w+/,
+    "ports": /firewall/,
+    "power failure": /power (outage|loss)/,
+    "processor": /v?cpus?|cores?/,
+    "remove": /delete/,
+    "restore": /roll ?back|revert/,
+    "vmware": /esxi?|vsphere/,
+};
+
+// These pages name nearly everything, and explain little of it.
+const LISTS = /^(changelog|cluster-check|cluster-yaml|commands|development|index|library|measured|tested)\.html|#(parameters|their-words)/;
+
+// Return a query in the manual's words, without fillers, endings, and the dashes of options, which would mean "not this word".
 function simplify(query) {
-    const words = query.toLowerCase().split(/[\s?]+/).filter(word => word && !FILLERS.test(word));
+    let text = query.toLowerCase();
+    for (const [own, others] of Object.entries(OWN_WORDS)) {
+        text = text.replace(new RegExp(`(?<![\\w-])(${others.source})(?![\\w-])`, "g"), own);
+    }
+    const words = text.split(/[\s?]+/).filter(word => word && !FILLERS.test(word));
     return words.map(word => word.replace(/^-+/, "").replace(/^(\w{4,}?)(ing|ed|es|s)$/, "$1")).join(" ") || query;
 }
 
-// The section that has more words of the query comes first.
+// Return how well a section answers: by the words of the query that it has, and again by those in its heading.
+function rate(section) {
+    const words = Object.values(section.terms).filter(Boolean).length;
+    const inHeading = section.title.split("<mark>").length - 1;
+    return words + Math.min(inHeading, words) / 2 - (LISTS.test(section.location) ? 1.25 : 0);
+}
+
 function compare(one, other) {
-    const count = section => Object.values(section.terms).filter(Boolean).length;
-    return count(other) - count(one) || other.score - one.score;
+    return rate(other) - rate(one) || other.score - one.score;
 }
 
 window.Worker = class extends Worker {
