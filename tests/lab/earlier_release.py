@@ -8,6 +8,8 @@ from pathlib import Path
 from kvmha.host import Host
 from kvmha.lab.kvmha_package import with_agents
 
+LAST_RELEASE = "08a5e127"
+
 FOLDER = "/var/tmp/kvmha-packages"
 
 # A user would stop the cluster on this node. The tests keep their guests running, and so skip the package's refusal.

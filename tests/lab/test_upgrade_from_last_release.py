@@ -12,13 +12,11 @@ from kvmha.host import Host
 from kvmha.lab import kvmha_package
 from kvmha.lab.plan import make_plan
 from tests.lab.conftest import LAB, Cluster
-from tests.lab.earlier_release import build_release, copy_packages
+from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_packages
 from tests.lab.package_archive import served
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 
 pytestmark = [pytest.mark.slow(rare="the upgrade from the last release"), pytest.mark.timeout(2400)]
-
-LAST_RELEASE = "08a5e127"
 
 SLOW_MIB_S = 3
 """At this speed a guest of the lab migrates for longer than dpkg needs to begin."""

@@ -1,4 +1,4 @@
-"""A pair that a release set up whose disks all have a DRBDPrimary, with a guest on two disks; and its upgrade."""
+"""A pair that an earlier release set up, with a guest on two disks."""
 
 from __future__ import annotations
 
@@ -13,11 +13,12 @@ from tests.lab.drbd.recorder import add_recorder
 from tests.lab.root_logins import allow_logins
 
 EARLIER = "29fb8672"
+"""The last release whose disks all have a DRBDPrimary."""
 
 RENDER = """\
 import json, sys
 sys.path.insert(0, sys.argv[1])
-from kvmha.cluster.description import cluster_yaml, render
+from kvmha.description import cluster_yaml, render
 print(json.dumps(render.render(cluster_yaml.parse(sys.stdin.read(), "cluster.yaml"))))
 """
 
