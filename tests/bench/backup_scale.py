@@ -60,7 +60,7 @@ def measure(workplace: Workplace, libvirt: PrivateLibvirt) -> list[Row]:
     rows = (
         ("first backup, disk of 1 TiB", large, "of 10 GiB", small, 3.0),
         ("restore, disk of 1 TiB", large_back, "of 10 GiB", small_back, 3.0),
-        ("restore", small_back, "restic restore", near, 1.5),
+        ("restore", small_back, "restic restore", near, 1.1),
         (f"restore, {DELAY_S} s for each request", far_ours, "restic restore", far, 1.5),
     )
     timed = [
