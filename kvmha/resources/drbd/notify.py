@@ -27,9 +27,6 @@ def handle_notification(agent: Agent) -> int:
     """Handle one notification, and return success."""
     resource = replica_state.resource_name(agent)
     notification = agent.env.notification
-    if notification == "pre-stop":
-        # After the loss of a host there is one for each disk, and they take the turns of the guests' starts.
-        return codes.SUCCESS
     if _is_promoted_next(agent) and (
         notification == "pre-promote" or (notification in AFTER_FENCING and _is_takeover(agent, resource))
     ):
@@ -38,6 +35,7 @@ def handle_notification(agent: Agent) -> int:
     try:
         if notification == "pre-demote" and _read_lost_nodes(agent, resource):
             replica_state.update_words(agent, resource, {TAKEOVER: ""})
+        # Also for pre-stop, which may be the last chance to record that the peer has equal data, and is not promoted.
         state = replica_state.gather_state(agent, resource)
         if state is None:
             return codes.SUCCESS
