@@ -311,6 +311,9 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     assert is_started_once()
     node.put("/run/kvmha/VirtualDomain/web3", "name=web3\nstale=1\n")
     assert is_started_once()
+    for start in ("1700000000,900", "1700000600,900"):
+        node.put("/run/kvmha/start-times/web3", f"start={start}\n")
+        assert is_started_once()
     node.put("/run/libvirt/qemu/db1.xml", f"<domstatus state='paused' reason='user'>\n<{NO_ROOM_MARK} free='1'/>\n")
     assert is_started_once()
     node.answer(cibadmin="""echo '<nvpair id="status-2-standby" name="standby" value="on"/>'""")

@@ -63,10 +63,11 @@ def gather_snapshot(
     folder: str = "",
     scheduler_status: str = "",
     configured: FactsCache | None = None,
+    starts: tuple[OperationResult, ...] = (),
 ) -> ClusterSnapshot:
     """Return the cluster that a CIB shows; ``folder`` is for drafts (crm_simulate).
 
-    ``configured`` is handed over from one CIB to the next of the same cluster.
+    ``configured`` is handed over from one CIB to the next of the same cluster. ``starts`` are those of start_times.
 
     ``scheduler_status`` is how the scheduler reads it, as XML with the part cluster_status or revised_cluster_status;
     empty to ask it.
@@ -79,7 +80,7 @@ def gather_snapshot(
     text = scheduler_status or crm_simulate.query_state(host, cib, folder=folder)
     part = "cluster_status" if "<cluster_status>" in text else "revised_cluster_status"
     status = crm_mon.parse_part(text, part, is_quorate=False)
-    return build_snapshot(facts, document.root, status, source=source, at=at)
+    return build_snapshot(facts, document.root, status, source=source, at=at, starts=starts)
 
 
 def read_facts(
@@ -161,7 +162,13 @@ class FactsCache:
 
 
 def build_snapshot(
-    facts: Facts, root: Element, status: ClusterStatus | None, *, source: str, at: float | None
+    facts: Facts,
+    root: Element,
+    status: ClusterStatus | None,
+    *,
+    source: str,
+    at: float | None,
+    starts: tuple[OperationResult, ...] = (),
 ) -> ClusterSnapshot:
     """Put a snapshot together; ``status`` is how the scheduler reads the status, None where it shows nothing.
 
@@ -192,7 +199,9 @@ def build_snapshot(
         dc=next((node.name for node in cib.nodes if node.id == dc), dc),
         is_quorate=is_true(quorum_word) if quorum_word is not None else None,
         nodes=_nodes(facts, cib, status, attributes, ran, names),
-        resources=build_resources(facts, cib, status, ran, Dependencies(cib, facts.ties, root)),
+        resources=build_resources(
+            facts, cib, status, durations.with_timed_starts(ran, starts), Dependencies(cib, facts.ties, root)
+        ),
         preferences=preferences,
         pairings=pairings,
         own_constraints=read_own_constraints(cib),

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import backup_settings, pool_resources, primary_role, stored_description
 from kvmha.cluster.description import cluster_yaml as description
+from kvmha.cluster.state import start_times
 from kvmha.cluster.state.cluster import FactsCache, gather_definitions, gather_snapshot, read_facts
 from kvmha.cluster.state.update_record import find_updated_node
 from kvmha.errors import UserError, cannot_read
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from kvmha.policy.node_facts import GuestDefinition, NodeFacts
     from kvmha.policy.site import SiteSettings
     from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
 LIVE = "the running cluster"
 
@@ -190,6 +192,10 @@ def _make_snapshot_reader(
     def is_device_alive() -> bool | None:
         return None if files.cib else is_quorum_device_alive(host)
 
+    @functools.cache
+    def query_starts() -> tuple[OperationResult, ...]:
+        return () if files.cib else start_times.query(host)
+
     def read(cib: str, scheduler_status: str) -> ClusterSnapshot:
         try:
             snapshot = gather_snapshot(
@@ -202,6 +208,7 @@ def _make_snapshot_reader(
                 folder=folder,
                 scheduler_status=scheduler_status,
                 configured=configured,
+                starts=query_starts(),
             )
         except corosync_conf.CorosyncConfError as error:
             raise UserError(about(files.corosync_conf or files.cib or corosync_conf.PATH, error)) from None

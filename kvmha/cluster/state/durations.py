@@ -36,6 +36,15 @@ def _shortest_operations(ran: tuple[OperationResult, ...]) -> dict[str, float]:
     return shortest
 
 
+def with_timed_starts(
+    ran: tuple[OperationResult, ...], timed: tuple[OperationResult, ...]
+) -> tuple[OperationResult, ...]:
+    """Return the history with the starts that agents have timed, in the place of those that it has of these guests."""
+    names = {start.resource for start in timed}
+    others = (each for each in ran if each.operation != "start" or each.resource.partition(":")[0] not in names)
+    return (*others, *timed)
+
+
 def operation_durations(ran: tuple[OperationResult, ...]) -> dict[tuple[str, str], float]:
     """Return what the start and the stop of each resource take: its own last good one, or as others of its agent do.
 

@@ -1,7 +1,7 @@
 """One run of kvmha cluster watch on this node.
 
 handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, paused guests,
-stale history and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is
+starts, stale history and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is
 unfinished, fails or is killed leaves none.
 """
 
@@ -16,7 +16,7 @@ from kvmha.actions.guest_config import restart_maintenance
 from kvmha.actions.images import catch_up
 from kvmha.alert import transient_standby
 from kvmha.cluster.facts import facts_from_files, written_disks
-from kvmha.cluster.state import unwritable_files
+from kvmha.cluster.state import start_times, unwritable_files
 from kvmha.cluster.state.cluster import gather_definitions
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S
 from kvmha.cluster.state.missing_files import publish_missing_files
@@ -143,6 +143,7 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
         functools.partial(apply_when_quiet, host, functools.partial(_record_disks, context, facts)),
         functools.partial(networks.publish_and_rank, context, facts, say),
         functools.partial(_publish_files, context, facts),
+        functools.partial(_publish_starts, host),
         functools.partial(catch_up.start_if_due, host, context.document, context.here),
         functools.partial(unblock_paused_sources, context, repairs.saying("paused source")),
         functools.partial(dead_moves.remove_dead_moves, context, repairs.saying("left constraint")),
@@ -187,6 +188,11 @@ def _publish_files(context: MigrationContext, facts: Facts) -> bool:
     if not is_quiet(context.host):
         return False
     publish_missing_files(context.host, context.here, context.document.text, facts)
+    return True
+
+
+def _publish_starts(host: Host) -> bool:
+    start_times.publish(host)
     return True
 
 

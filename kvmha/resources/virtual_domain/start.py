@@ -23,6 +23,7 @@ from kvmha.resources.virtual_domain import (
     start_checks,
     start_definition,
     start_locks,
+    start_time,
     utilization,
     validation,
 )
@@ -314,4 +315,5 @@ class GuestStart:
         if code == codes.SUCCESS:
             agent.report.log(f"started {identified.name} ({identified.uuid})")
             utilization.write(agent, identified, self.libvirt)
+            start_time.record(agent)
         return code
