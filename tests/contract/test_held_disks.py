@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import xml.etree.ElementTree as ET
 
 import pytest
 
@@ -217,6 +218,25 @@ def test_the_peer_leaves_and_returns_without_an_action_on_the_guests_node(tmp_pa
 def test_a_lost_node_is_fenced_and_the_guest_starts_beside_replicas_that_stay(pair):
     lost = pair.after("--node-fail", "n1")
     assert (lost.fenced, lost.of("db1"), on_drbd(lost)) == (["n1"], ["db1 start n2"], [])
+
+
+def test_the_most_important_guest_starts_first_and_waits_for_no_disk(tmp_path):
+    guests = {f"g{number:02}": f"prefers: n{number % 2 + 1}, priority: 1" for number in range(5)}
+    cluster = Pair(tmp_path, describe({**guests, "last": "prefers: n2, priority: 100"}))
+    graph = tmp_path / "graph.xml"
+    lost = cluster.after("--node-fail", "n2", "--save-graph", str(graph))
+    assert lost.actions[0] == "last start n1"
+    inputs = {
+        synapse.find("action_set/*").get("operation_key"): [
+            each.get("operation_key") for each in synapse.iterfind("inputs/trigger/*")
+        ]
+        for synapse in ET.parse(graph).getroot()
+    }
+    awaited = ["last_start_0"]
+    for action in awaited:
+        awaited += [each for each in inputs[action] if each not in awaited]
+    assert any(action.startswith("stonith-n2") for action in awaited)
+    assert [action for action in awaited if action.startswith("drbd-")] == []
 
 
 def test_a_guest_is_restarted_around_a_replica_that_fails_below_it(pair):
