@@ -24,6 +24,7 @@ from tests.sim.tools.drbd_replica import UP_TO_DATE
 from tests.sim.tools.firewall import Firewall
 from tests.sim.tools.images import NFS_LEASE_S
 from tests.sim.tools.pacemaker import Pacemaker
+from tests.sim.tools.systemd import Systemd
 from tests.sim.violation import Violation
 
 INVARIANT = "Remedies"
@@ -81,7 +82,8 @@ def check_refusal(world, node, done):
     """Type the first remedy of a command on a node, if that command was refused."""
     operator = Operator(world, is_whole=False)
     advised = remedies_of(done.err, done.out) if done.rc == REFUSED else ()
-    if is_checked and advised and operator.can_type(advised[0]) and world.nodes[node].is_up:
+    stays_up = world.nodes[node].is_up and not world.nodes[node].part(Systemd).ending
+    if is_checked and advised and operator.can_type(advised[0]) and stays_up:
         _try(world, lambda: operator.type(advised[0], node))
 
 

@@ -225,7 +225,7 @@ def hold_lock(world):
 
 
 REFUSALS = {
-    "web1: no snapshot (kvmha snapshot create web1": lambda world: remove_snapshots(world, *NODES),
+    "kvmha: web1: no snapshot": lambda world: remove_snapshots(world, *NODES),
     "snapshot aa11 is not on n1 (run kvmha migrate web1 n2 first)": lambda world: remove_snapshots(world, "n1"),
     "another command works on its disks": hold_lock,
     "vda is not a raw disk on DRBD": change_format,

@@ -121,9 +121,7 @@ class ClusterSnapshots:
             or (snapshot_id is None and listed.snapshot.kind != BACKUP)
         ]
         if not self.snapshots or (not chosen and snapshot_id is None):
-            raise UserError(
-                about(self._guest, "no snapshot"), advise(f"kvmha snapshot create {self._guest}", "makes one")
-            )
+            raise UserError(about(self._guest, "no snapshot"))
         if not chosen:
             raise no_such(
                 "snapshot", str(snapshot_id), [listed.name or listed.snapshot.id for listed in self.snapshots]
