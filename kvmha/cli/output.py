@@ -9,10 +9,14 @@ import textwrap
 from typing import TYPE_CHECKING
 
 from kvmha.record import plain
+from kvmha.remedy import Advice, remedies_of
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Sequence
+
+FIXED_SPACE = "\0"
+"""Stands for a space at which no line is broken."""
 
 NARROWEST_COLUMNS = 40
 """Columns below which broken lines are harder to read than those that the terminal breaks."""
@@ -30,14 +34,20 @@ def print_wrapped(lines: Iterable[str]) -> None:
 
 
 def wrap_line(line: str, width: int) -> str:
-    """Return a line in pieces of at most that width, the later ones indented; a longer word stays whole."""
+    """Return a line in pieces of at most that width, the later ones indented.
+
+    A longer word stays whole, and so does a remedy's command, which somebody will copy.
+    """
     if len(line) <= width:
         return line
     indent = " " * (len(line) - len(line.lstrip()) + 4)
+    remedies = remedies_of(line)
+    for remedy in remedies:
+        line = line.replace(remedy.command, remedy.command.replace(" ", FIXED_SPACE))
     pieces = textwrap.wrap(
         line, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False, expand_tabs=False
     )
-    return "\n".join(pieces)
+    return Advice("\n".join(pieces).replace(FIXED_SPACE, " "), remedies)
 
 
 def print_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:

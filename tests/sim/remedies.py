@@ -182,6 +182,9 @@ def type_remedy(world, remedy, printed_on):
     if done.rc < 0 and is_split and not world.nodes[node].is_up:
         # Bystanders judges whether this host may be fenced.
         raise HiddenFaultError("the fencing after a split")
+    without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
+    if done.rc and any(f"connect to host {name} " in done.err for name in without_uplink):
+        raise HiddenFaultError("a host that ssh does not reach")
     if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
         # Quorum is back, and the guest rightly waits for the rest of its adoption.
         return done

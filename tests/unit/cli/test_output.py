@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cli import output
+from kvmha.remedy import advise, remedies_of, with_remedy
 
 LINE = "  !! web1: cannot start on n2: 3.1 GiB of memory missing, and n3 has another machine type  [no-room]"
 
@@ -29,3 +30,10 @@ def test_without_a_terminal_a_line_stays_a_line(capsys, monkeypatch):
 def test_a_word_that_is_longer_than_the_terminal_can_still_be_copied():
     path = "/var/lib/kvmha/drills/20260101T000000-power-cut-n1.html"
     assert path in output.wrap_line(f"  report: {path}", 40).split()
+
+
+def test_so_can_the_command_of_a_remedy():
+    line = with_remedy("web2: its switch is not finished", advise("kvmha site back web2", "continues"))
+    wrapped = output.wrap_line(line, 44)
+    assert wrapped == "web2: its switch is not finished\n    (kvmha site back web2 continues)"
+    assert remedies_of(wrapped) == remedies_of(line)
