@@ -22,6 +22,9 @@ from tests.lab.story_lab import StoryLab
 
 DISK = "/dev/san1"
 
+WELL_WITHIN_S = 180.0
+"""Seconds for the timers to note that a node is back."""
+
 CONF = "/etc/corosync/corosync.conf"
 PLACEHOLDER = "/root/corosync.conf.debian"
 
@@ -166,12 +169,25 @@ def test_getting_started_leads_from_bare_hosts_to_a_fenced_cluster(bare, started
 
 @pytest.mark.slow(rare="the page's variant with a shared device; the pair with DRBD types its main way")
 @pytest.mark.usefixtures("started")
-def test_getting_started_leads_to_a_guest_that_survives_a_power_cut(bare, checkout, log):
+def test_getting_started_leads_to_a_guest_that_survives_a_power_cut_and_ends_at_well(bare, checkout, log):
     for title in ("With a shared device", "6. Cut the power"):
         assert type_in(bare, read_section(checkout, "getting-started", title), log) == []
-    # The machine has no udev that would make it again.
-    number = run(bare, "n2", f"stat --format=%Lr {DISK}").strip()
-    run(bare, "n1", f"test -e {DISK} || mknod {DISK} b 7 {number}")
+    make_disk_again(bare, "n1", "n2")
+    log.write(run(bare, "n1", "kvmha migrate web1 n1"))
+    log.write(run(bare, "n1", "kvmha drill run power-cut --node n2 --destructive --confirm n2"))
+    make_disk_again(bare, "n2", "n1")
+    for _ in bare.host.poll(WELL_WITHIN_S, 10.0):
+        status = run(bare, "n1", "kvmha status", ok=(0, 1))
+        if status.startswith("demo  well"):
+            break
+    log.write(status)
+    assert status.startswith("demo  well"), status
+
+
+def make_disk_again(lab, node, other):
+    """The machine has no udev that would do it at a boot."""
+    number = run(lab, other, f"stat --format=%Lr {DISK}").strip()
+    run(lab, node, f"test -e {DISK} || mknod {DISK} b 7 {number}")
 
 
 @pytest.mark.slow
