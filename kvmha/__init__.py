@@ -6,7 +6,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 # Names of things outside that agents, decisions and drills share. Every process has loaded this module already, so
 # that they cost a monitor nothing.
