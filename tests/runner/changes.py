@@ -79,6 +79,7 @@ TESTS = {
     "lab/drbd/agents_alone",
     "packaging/ansible/": "lab/ansible",
     "packaging/firewalld/": "contract/other_systems contract/packages",
+    "packaging/manual/": "contract/packages unit/manual_search",
     "packaging/prometheus/": "contract/recorded_metrics lab/monitoring",
     "packaging/selinux/": "lab/drbd/selinux contract/packages",
     "tests/sim/tools/": "sim/* lab/*played_*",

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.host import CommandError
-from kvmha.resources.virtual_domain import start_time
 from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
@@ -29,13 +28,13 @@ TIMEOUT_S = 5.0
 WORD = re.compile(r"([^,]+),([0-9]{1,12}),([0-9]{1,12})")
 
 
-def publish(host: Host) -> None:
+def publish(host: Host, since_boot: str) -> None:
     """Tell the cluster this node's starts, and keep them beyond a reboot. Raises CommandError."""
     try:
         kept = host.read(PATH)
     except (OSError, ValueError):
         kept = ""
-    last = {start.resource: start for start in _parse(f"{kept} {start_time.read_all(host)}", "")}
+    last = {start.resource: start for start in _parse(f"{kept} {since_boot}", "")}
     newest = sorted(last.values(), key=lambda start: start.at)[-MAX_STARTS:]
     text = " ".join(f"{start.resource},{start.at},{start.took_ms}" for start in newest)
     if text != kept.strip():

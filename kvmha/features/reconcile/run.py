@@ -44,6 +44,7 @@ from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
+from kvmha.resources.virtual_domain import start_time
 from kvmha.storage import definition_copies
 from kvmha.tools.linux import run_space
 from kvmha.tools.pacemaker import consent, lost_nodes, rest
@@ -192,7 +193,7 @@ def _publish_files(context: MigrationContext, facts: Facts) -> bool:
 
 
 def _publish_starts(host: Host) -> bool:
-    start_times.publish(host)
+    start_times.publish(host, start_time.read_all(host))
     return True
 
 
