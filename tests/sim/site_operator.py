@@ -10,6 +10,7 @@ import shlex
 from pathlib import Path
 
 from tests.sim import clusters, driver, invariants, sites
+from tests.sim.bystanders import Bystanders
 from tests.sim.site_copies import ACKNOWLEDGED, STATED, Copies, freeze, parse_loss
 from tests.sim.sites import HOME, NODES, STANDBY
 from tests.sim.verbs.backups import AGENT
@@ -151,6 +152,9 @@ class Operator:
         named = {name: uuid for name, uuid in uuids.items() if name in words or "--all" in words}
         if "--lost" in words or "--override" in words:
             self._allow_twice(named)
+        if "--at" in words:
+            # A guest that runs at the standby site goes back to that point too, also with --all.
+            world.part(Bystanders).words.update(named)
         self.note(f"{node}# kvmha {line}")
         # There is no terminal to ask on.
         answer = ["--confirm", sites.OTHER[site]] * ("--lost" in words) + ["--confirm", site] * ("restore" in words)
