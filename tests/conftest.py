@@ -28,7 +28,8 @@ SYSTEM_FILES = {
 """The files of tests/contract that need root, daemons or a lab's image. So does the fixture of backups, workplace."""
 
 # ./dev test installs Debian's, which fits Debian's browser. A file that is named is collected all the same.
-collect_ignore_glob = [] if importlib.util.find_spec("selenium") else ["lab/test_cockpit*.py"]
+WITH_SELENIUM = ["lab/test_cockpit*.py", "unit/test_manual_search.py"]
+collect_ignore_glob = [] if importlib.util.find_spec("selenium") else WITH_SELENIUM
 
 # A node that runs contract tests has no Hypothesis.
 if importlib.util.find_spec("hypothesis"):

@@ -18,8 +18,6 @@ from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.qemu import qemu_img, qemu_process
 from tests import private_libvirt
 
-nbd = pytest.importorskip("nbd", reason="python3-libnbd is not installed")
-
 MIB = 1 << 20
 PART = 65536
 
@@ -41,7 +39,7 @@ def libvirt(tmp_path_factory):
 
 def read(disk, mib, size=PART):
     """Read from a view."""
-    client = nbd.NBD()
+    client = pytest.importorskip("nbd", reason="python3-libnbd is not installed").NBD()
     client.connect_uri(disk.source)
     return bytes(client.pread(size, mib * MIB))
 

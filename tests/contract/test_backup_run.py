@@ -16,9 +16,6 @@ from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
 from tests import private_libvirt
 
-for module in ("nbd", "pyfuse3"):
-    pytest.importorskip(module, reason=f"python3-lib{module} is not installed")
-
 MIB = 1 << 20
 
 CIB = """\
@@ -46,6 +43,8 @@ class NodeOfCluster(Host):
 
 @pytest.fixture(scope="module")
 def libvirt(tmp_path_factory):
+    for module in ("nbd", "pyfuse3"):
+        pytest.importorskip(module, reason=f"Python's binding {module} is not installed")
     why = private_libvirt.missing()
     if why or Host().which("restic") is None:
         pytest.skip(why or "restic is not installed")

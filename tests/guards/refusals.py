@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import ast
+import os
 import re
 import shutil
 import subprocess
@@ -81,8 +82,11 @@ def run_tests(checkout: Path, arguments: list[str]) -> int:
     folder.mkdir(parents=True)
     settings = folder / "settings.ini"
     settings.write_text(SETTINGS.format(checkout=checkout, folder=folder))
+    # Before 7.13, coverage reaches into other processes only if it may write to Python's own folders.
+    (folder / "sitecustomize.py").write_text("import coverage\ncoverage.process_startup()\n")
+    env = {**os.environ, "PYTHONPATH": str(folder)}
     measure = [sys.executable, "-m", "coverage", "run", f"--rcfile={settings}"]
-    return subprocess.run([*measure, "-m", "pytest", "-q", "-m", QUICK, *arguments], cwd=checkout).returncode
+    return subprocess.run([*measure, "-m", "pytest", "-q", "-m", QUICK, *arguments], cwd=checkout, env=env).returncode
 
 
 def read_entered(checkout: Path, files: list[Path]) -> defaultdict[Path, set[int]]:

@@ -11,8 +11,10 @@ import errno
 import fcntl
 import functools
 import getpass
+import glob
 import io
 import os
+import pathlib
 import posix
 import random
 import select
@@ -22,7 +24,6 @@ import sys
 import tempfile
 import threading
 import time
-from pathlib import Path
 from types import SimpleNamespace
 
 from kvmha import system_log
@@ -31,7 +32,7 @@ from tests.sim.descriptors import OpenFile, PipeEnd, PipeReader, RawStream, writ
 from tests.sim.files import Device, File, Folder, Link, error
 from tests.sim.processes import FIRST_FD, Killed, Thread
 
-CHECKOUT = str(Path(__file__).parents[2])
+CHECKOUT = str(pathlib.Path(__file__).parents[2])
 
 REAL_FOLDERS = (f"{CHECKOUT}/", *(f"{path}/" for path in sys.path if "python" in path))
 
@@ -74,10 +75,21 @@ def on_files(*names):
     return redirect(*((os, name) for name in names), by_path=True)
 
 
+def _list_kept_functions():
+    """Return the redirections for the classes in which pathlib keeps functions of os: in Python 3.9, 3.10 and 3.13."""
+    keepers = (getattr(pathlib, "_NormalAccessor", object), getattr(glob, "_StringGlobber", object))
+    return [
+        (keeper, name, staticmethod(new))
+        for keeper in keepers
+        for owner, name, new in _redirections
+        if getattr(keeper, name, None) is getattr(owner, name)
+    ]
+
+
 @contextlib.contextmanager
 def installed():
     """Redirect the functions and libraries meanwhile."""
-    changes = [*_redirections, *programs.REPLACED]
+    changes = [*_redirections, *_list_kept_functions(), *programs.REPLACED]
     before = [(owner, name, getattr(owner, name)) for owner, name, _new in changes]
     modules = {name: sys.modules.get(name) for name in programs.LIBRARIES}
     for owner, name, new in changes:
