@@ -152,8 +152,8 @@ class Operator:
         named = {name: uuid for name, uuid in uuids.items() if name in words or "--all" in words}
         if "--lost" in words or "--override" in words:
             self._allow_twice(named)
-        if "--at" in words:
-            # A guest that runs at the standby site goes back to that point too, also with --all.
+        if "--at" in words or "--lost" in words:
+            # These may end a copy that runs, and --all stands for the names.
             world.part(Bystanders).words.update(named)
         self.note(f"{node}# kvmha {line}")
         # There is no terminal to ask on.

@@ -24,7 +24,18 @@ QUICK_SITE_SEEDS = (1, 3)
 
 RARE = pytest.mark.slow(rare="more walks on two sites")
 
-FOUND_BY_SOAK = (22684711, 237710434, 439748822, 439748855, 623611385, 623611458, 687507375, 807623916, 905041254)
+FOUND_BY_SOAK = (
+    22684711,
+    237710434,
+    237710441,
+    439748822,
+    439748855,
+    623611385,
+    623611458,
+    687507375,
+    807623916,
+    905041254,
+)
 
 SITE_SEEDS = [
     pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in (*range(1, 20), *FOUND_BY_SOAK)
