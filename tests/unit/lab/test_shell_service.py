@@ -9,9 +9,9 @@ import subprocess
 import sys
 import time
 
+import psutil
 import pytest
 
-from kvmha.host import Host
 from kvmha.lab import shell_client, shell_service
 
 # It listens on one network interface; every machine has this one.
@@ -78,7 +78,7 @@ def test_a_command_that_is_not_there_is_named(port):
 
 def test_what_a_command_leaves_behind_is_not_waited_for(port):
     pid = int(run(port, "sh", "-c", "sleep 300 & echo $!", stdin=subprocess.DEVNULL).stdout)
-    assert Host().cmdline(pid), "it has ended"
+    assert psutil.Process(pid).status() != psutil.STATUS_ZOMBIE, "it has ended"
     os.kill(pid, signal.SIGKILL)
 
 
