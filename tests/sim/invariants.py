@@ -132,10 +132,11 @@ def describe_state(world):
     own = (partition.cib for partition in find_partitions(world))
     state = {f"the CIB of {each.find_property('cluster-name')}": _without_exclusions(each.text_on_disk) for each in own}
     for node in world.nodes.values():
-        for top in ("/etc", "/srv", "/dev"):
+        # Each boot makes the devices anew.
+        for top, owner in (("/etc", f"{node.name}:"), ("/srv", ""), ("/dev", f"{node.name}, boot {node.boots}:")):
             for path, entry in node.files.walk(top) if node.is_up else ():
                 if not isinstance(entry, Folder) and "/locks/" not in path and "/." not in path:
-                    state[path if top == "/srv" else f"{node.name}:{path}"] = entry.inode
+                    state[owner + path] = entry.inode
     return state | {f"the disks of {each.name}": sorted(each.read_disks()) for each in find_qemus(world)}
 
 

@@ -116,14 +116,14 @@ class Process:
             result = play(self)
         except Exit as ending:
             if ending.message:
-                _print(f"{ending.message}\n", sys.stderr)
+                write_output(f"{ending.message}\n", sys.stderr)
             return ending.code
         except SystemExit as ending:
             return ending.code or 0
         except KeyboardInterrupt:
             return -signal.SIGINT
         if isinstance(result, str):
-            return _print(result, sys.stdout)
+            return write_output(result, sys.stdout)
         return result or 0
 
     def send_signal(self, number):
@@ -196,8 +196,8 @@ class Thread:
         return is_due or (self.is_ready is not None and self.is_ready())
 
 
-def _print(text, stream):
-    """Write a program's last words, and return its exit code: they may go to a full file system."""
+def write_output(text, stream):
+    """Write what a program prints, and return its exit code: it may go to a full file system."""
     try:
         stream.write(text)
     except OSError as error:

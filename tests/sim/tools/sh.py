@@ -11,6 +11,7 @@ from datetime import datetime, timezone
 
 from tests.sim import programs
 from tests.sim.descriptors import OpenFile, PipeEnd, input_of
+from tests.sim.processes import write_output
 from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.shell import utilities
 from tests.sim.shell.interpreter import Shell
@@ -228,7 +229,8 @@ FILE_SYSTEMS = {"ext4": "ext2/ext3", "nfs4": "nfs"}
 def stat(process):
     options, paths = parse_options(process, "dereference,L file-system format,c=")
     for path in paths:
-        sys.stdout.write(_format_status(process.node, path, options))
+        if write_output(_format_status(process.node, path, options), sys.stdout):
+            raise Exit(1, "stat: write error: No space left on device")
 
 
 def _format_status(node, path, options):
