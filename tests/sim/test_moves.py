@@ -8,11 +8,12 @@ import re
 import signal
 
 from tests.sim import clusters, driver, faults, invariants
-from tests.sim.guests import END
+from tests.sim.guests import DROP, END
 from tests.sim.moments import held
 from tests.sim.pair import edit_cib, pair
 from tests.sim.tools import libvirt_migration, timers
 from tests.sim.tools.qemu import Habits
+from tests.sim.verbs.disks import pool_disks
 from tests.sim.verbs.migration import is_in_standby
 
 HOMES = {"web1": "n1", "db1": "n2"}
@@ -258,3 +259,13 @@ def test_a_move_whose_target_dies_before_it_begins_does_not_wait_for_its_timeout
     assert move.done.rc == 1
     assert "n3 went offline before the migration began" in move.done.out + move.done.err
     assert invariants.find_leftovers(world) == []
+
+
+def test_a_disk_that_waits_for_the_next_start_is_no_fault_after_migrations():
+    world = pool_disks()
+    world.guests.allow("db1", DROP)
+    world.kvmha("n1", "guest undo db1", rc=0)
+    for node in ("n3", "n1"):
+        world.kvmha("n1", f"migrate db1 {node}", rc=0)
+        world.settle()
+        assert "degraded" not in world.kvmha("n1", "status").out

@@ -12,7 +12,9 @@ from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
 from tests.sim.walk import PairWalk, Walk
 
-SEEDS = [*range(1, 9), *(pytest.param(seed, marks=pytest.mark.slow(rare="more walks on NFS")) for seed in range(9, 21))]
+MORE_SEEDS = (*range(9, 21), 237710442)
+
+SEEDS = [*range(1, 9), *(pytest.param(seed, marks=pytest.mark.slow(rare="more walks on NFS")) for seed in MORE_SEEDS)]
 
 PAIR_SEEDS = [pytest.param(seed, marks=pytest.mark.slow(rare="long walks on the pair")) for seed in range(1, 5)]
 

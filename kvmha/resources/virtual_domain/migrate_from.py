@@ -30,10 +30,11 @@ def take_over_guest(agent: VirtualDomain) -> int:
     guest = _find_arrived_guest(agent)
     status = _wait_until_running(agent, guest)
     libvirt = agent.libvirt()
+    status_xml = qemu_process.read_status_xml(agent.host, guest)
     # Without the definition's digest: the file of this node may be older than a change made on the source.
-    agent.record_started(guest)
+    agent.record_started(guest, disks=_find_known_disks(agent, status_xml))
     firmware.trust(agent, guest)
-    if running := qemu_process.parse_definition(qemu_process.read_status_xml(agent.host, guest)):
+    if running := qemu_process.parse_definition(status_xml):
         disk_record.record_arrival(agent, running)
     started = agent.read_started()
     errors = agent.record_restart_errors(started) if started is not None else ""
@@ -45,6 +46,16 @@ def take_over_guest(agent: VirtualDomain) -> int:
         utilization.write(agent, guest, libvirt)
     # Pacemaker's scheduler takes a 190 of this action for a move that failed; the monitor says it.
     return codes.SUCCESS if code == codes.DEGRADED else code
+
+
+def _find_known_disks(agent: VirtualDomain, status_xml: str) -> str:
+    """Return the guest's disks if they were those of the cluster's definition: a change since then waits on purpose.
+
+    A definition in a file has to be compared again, as each node has its own.
+    """
+    disks = qemu_process.parse_disks(status_xml)
+    is_known = qemu_process.parse_disks_mark(status_xml) == started_domains.digest_disks(disks)
+    return disks if is_known and agent.param("definition") else ""
 
 
 def _find_arrived_guest(agent: VirtualDomain) -> GuestIdentity:

@@ -41,6 +41,7 @@ from kvmha.resources.virtual_domain import (
     migration_parameters,
     orphaned_connections,
     saved_state,
+    started_domains,
 )
 from kvmha.resources.virtual_domain.libvirt_retry import retry_of_action
 from kvmha.resources.virtual_domain.migration_control import MigrationControl
@@ -278,8 +279,11 @@ class GuestMigration:
         saved_state.before_stop(self.agent, self.guest, self.libvirt)
         env = self.agent.env
         here = env.migrate_source or env.node
+        resource = env.instance.partition(":")[0]
+        started = self.agent.read_started()
+        digest = started_domains.digest_disks(started.disks) if started is not None else ""
         try:
-            self.libvirt.mark_resource(self.guest, env.instance.partition(":")[0], drbd=drbd_resources, source=here)
+            self.libvirt.mark_resource(self.guest, resource, drbd=drbd_resources, source=here, disks_digest=digest)
         except LibvirtError as error:
             if drbd_resources:
                 raise

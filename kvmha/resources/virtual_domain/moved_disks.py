@@ -81,7 +81,7 @@ def take_over(agent: VirtualDomain, guest: GuestIdentity, disks: str) -> str:
         return f"{moved[0]} is {new}, the cluster's definition says {old}, and cannot be changed: {error}"
     for target, (new, old) in places.items():
         agent.report.log(f"{guest.label}: {target} is {new} now, and was {old}: the cluster's definition follows")
-    # Without a record, as after a migration, a disk that only the definition has may wait for the next start.
+    # Without a record, a disk that only the definition has may wait for the next start.
     odd = [
         target
         for target in sorted(running.keys() ^ defined.keys())

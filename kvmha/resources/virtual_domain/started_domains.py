@@ -93,6 +93,13 @@ def is_paused_as_stale(host: Host, instance: str, state: GuestState | None) -> b
     return started is not None and started.is_stale
 
 
+def digest_disks(disks: str) -> str:
+    """Return what stands for the ``disks`` of a state file in the mark of a migrating guest."""
+    import hashlib
+
+    return hashlib.sha256(disks.encode(errors="replace")).hexdigest() if disks else ""
+
+
 def find_arrived(host: Host, instance: str) -> GuestIdentity | None:
     """Return the guest that was migrated here for this resource, by the mark in its metadata, or None."""
     guest = qemu_process.find_marked_guest(host, instance.partition(":")[0])

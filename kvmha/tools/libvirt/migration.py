@@ -257,13 +257,19 @@ class GuestMigration(Connection):
 
         self._call(act, limit=NOTE_LIMIT)
 
-    def mark_resource(self, guest: GuestIdentity, resource: str, *, drbd: Sequence[str] = (), source: str = "") -> None:
+    def mark_resource(
+        self, guest: GuestIdentity, resource: str, *, drbd: Sequence[str] = (), source: str = "", disks_digest: str = ""
+    ) -> None:
         """Write into a running guest's metadata which resource it is, and which DRBD resources come from which node.
 
-        qemu_process.find_marked_guest and parse_drbd_mark read it.
+        qemu_process.find_marked_guest, parse_drbd_mark and parse_disks_mark read it.
         """
-        disks = {"drbd_resources": " ".join(drbd), "source": source} if drbd else {}
-        self._write_mark(guest, GUEST_MARK, MARK_URI, {"name": resource, "uuid": guest.uuid, **disks})
+        values = {"name": resource, "uuid": guest.uuid}
+        if drbd:
+            values.update(drbd_resources=" ".join(drbd), source=source)
+        if disks_digest:
+            values.update(disks_digest=disks_digest)
+        self._write_mark(guest, GUEST_MARK, MARK_URI, values)
 
     def mark_no_room(self, guest: GuestIdentity, **values: str) -> None:
         """Give a running guest NO_ROOM_MARK, which moves with it and ends with it; without values, remove that."""

@@ -172,6 +172,11 @@ def parse_drbd_mark(xml: str) -> tuple[str, str, list[str]]:
     return _attribute(element, "name"), _attribute(element, "source"), _attribute(element, "drbd_resources").split()
 
 
+def parse_disks_mark(xml: str) -> str:
+    """Return the digest of the disks that the source of a migration knew as those of the guest's definition."""
+    return _attribute(_find_mark(xml), "disks_digest")
+
+
 def parse_no_room_mark(xml: str) -> dict[str, str]:
     """Return what NO_ROOM_MARK says; nothing for a guest without it."""
     element = _find_mark(xml, NO_ROOM_MARK)
