@@ -237,6 +237,8 @@ def test_the_most_important_guest_starts_first_and_waits_for_no_disk(tmp_path):
         awaited += [each for each in inputs[action] if each not in awaited]
     assert any(action.startswith("stonith-n2") for action in awaited)
     assert [action for action in awaited if action.startswith("drbd-")] == []
+    # A new score aborts the transition. Pacemaker runs its notifications all the same, before it plans again.
+    assert [action for action in inputs if "notify" in (action or "")] == []
 
 
 def test_a_guest_is_restarted_around_a_replica_that_fails_below_it(pair):

@@ -63,9 +63,13 @@ def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_drbd_notify(facts: Facts) -> Iterator[RuleResult]:
+    with_role = {each.params.get("drbd_resource") for each in facts.resources((PRIMARY_AGENT,))}
     for resource in facts.resources(DRBD_AGENTS):
         clone = _find_clone(facts, resource)
-        if clone is not None and not is_true(clone.meta.get("notify", resource.meta.get("notify", "false"))):
+        if clone is None or is_true(clone.meta.get("notify", resource.meta.get("notify", "false"))):
+            continue
+        is_own = resource.agent == primary_role.REPLICA_AGENT
+        if not is_own or clone.is_promotable or resource.params.get("drbd_resource") in with_role:
             yield Problem(
                 subject=clone.id,
                 message="no notifications: the agent learns late that a peer has gone",
@@ -164,7 +168,7 @@ RULES = (
         area=AREA,
         needs=(CIB,),
         find=_check_drbd_notify,
-        looks_at="notify of DRBD's clone.",
+        looks_at="notify of DRBD's clone, unless guests hold its role.",
         why="The DRBD agents learn of their peer from notifications.",
     ),
     Rule(

@@ -276,7 +276,10 @@ def edit(root: Element, described: ClusterDescription) -> None:
             new = copy.deepcopy(editor.require_element(wanted, constraint.id))
             editor.replace_or_append(root, editor.find_or_add_section(root, "constraints"), new)
             made += [constraint.id] if guest.name in digests else []
-    applied_digests.follow(root, before, (*gone, *made, *ties))
+    clones = [drbd_clone_id(disk) for disk in primaries.values()]
+    for clone in clones:
+        editor.set_value(root, editor.require_element(root, clone), "meta_attributes", "notify", None)
+    applied_digests.follow(root, before, (*gone, *made, *ties, *clones))
     primary_role.write(root, GUEST)
 
 

@@ -26,7 +26,7 @@ from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.replica import PRIMARY
 from kvmha.policy.shutdown import ATTRIBUTE, cut_times, reserve_s
 from kvmha.record import plain
-from kvmha.resources.drbd import held_mark
+from kvmha.resources.drbd import held_mark, peer_data_store, replica_state
 from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.tools import drbd, nut
 from kvmha.tools.corosync import corosync_cpgtool
@@ -304,9 +304,19 @@ class NodeShutdown:
                 replicas = drbd.replicas(host)
                 promoted = [each.resource for each in replicas if PRIMARY in (each.role, *(p.role for p in each.peers))]
                 if not promoted:
+                    self._record_demotions(replicas)
                     return
         if promoted:
             self._say(f"DRBD {', '.join(promoted)}: not demoted in time")
+
+    def _record_demotions(self, replicas: Sequence[Replica]) -> None:
+        """Record the peers' demotions now: they may be down before the next monitor, and a start alone asks for it."""
+        host = self._host
+        for replica in replicas:
+            account, _ = peer_data_store.try_to_read(host, replica.resource)
+            if any(peer.role == PRIMARY for peer in account.peers):
+                role = HeldRole(host, replica.resource, timeout=QUERY_TIMEOUT_S)
+                replica_state.gather_state(role, replica.resource)
 
     def _stop_others(self) -> None:
         """Stop addresses and the like, which would else move to the node whose Pacemaker stops last."""

@@ -44,7 +44,8 @@ class DRBD(Agent):
     longdesc = """
     Brings a DRBD resource up on each of its nodes, and promotes it where the cluster wants it written. It serves as a
     promotable clone, and as a plain one whose Primary role follows a guest: by the parameter drbd_resources of
-    ocf:kvmha:VirtualDomain, or by ocf:kvmha:DRBDPrimary. The clone's meta attribute notify should be true.
+    ocf:kvmha:VirtualDomain, or by ocf:kvmha:DRBDPrimary. The clone's meta attribute notify should be true,
+    unless guests hold the role: after a fencing, their starts would wait for the notifications of all replicas.
 
     It records the state of its peers' data on the node's own disk, and promotes no replica while a peer may hold newer
     data. Only DRBD itself can prevent the loss of what a cut-off node writes before it is fenced: configure fencing

@@ -79,6 +79,8 @@ def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Pa
     node_names = [node.name for node in description.nodes]
     places = [*(disk.nodes or node_names), *disk.diskless]
     times = _drbd_timeouts(description)
+    # After a fencing, Pacemaker notifies every replica before it plans again: each guest would wait for all disks.
+    notifications = {} if guests_hold_disks(description) else {"notify": "true"}
     primitive = Resource(
         id=device,
         agent="ocf:kvmha:DRBD",
@@ -90,7 +92,7 @@ def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Pa
             operation("monitor", times.monitor, MONITOR_INTERVAL),
         ),
     )
-    meta = {"interleave": "true", "notify": "true", "clone-max": str(len(places))}
+    meta = {"interleave": "true", **notifications, "clone-max": str(len(places))}
     copies = Resource(id=clone, kind="clone", meta=meta)
     bans = _node_bans(clone, [node for node in node_names if node not in places])
     return Part(title=f"DRBD resource {disk.name}", primitive=primitive, clone=copies, constraints=bans)

@@ -483,7 +483,12 @@ BREAKS = {
         ),
         (),
     ),
-    "drbd-notify": ("drbd", cib('name="notify" value="true"', 'name="notify" value="false"'), None, ()),
+    "drbd-notify": (
+        "drbd",
+        cib('name="notify" value="true"', 'name="promotable" value="true"'),
+        cib('name="notify" value="true"', 'name="notify" value="false"'),
+        ("drbd-promote-time",),
+    ),
     "drbd-no-clone": (
         "drbd",
         Change(
