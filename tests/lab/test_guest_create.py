@@ -50,7 +50,7 @@ def write_bytes(cluster, node, path, content):
 
 def create(cluster, node, *more, ok=(0,)):
     """Make a guest whose disk only this node has."""
-    fields = ("memory=64", "vcpu=1", "disk=/srv/new/new1.qcow2", "network=br9", f"nodes={node}")
+    fields = ("memory=64", "vcpu=1", "disk=/srv/new/new1.qcow2", "network=br9", f"nodes={node}", "--override")
     return cluster.run(node, "kvmha", "guest", "create", "new1", *fields, *more, timeout=400, ok=ok)
 
 
@@ -95,7 +95,7 @@ def test_all_nodes_have_the_firmware_state_of_an_installation_before_the_guest_s
     cluster.run(node, "xorriso", "-as", "mkisofs", "-quiet", "-o", "/srv/new/installer.iso", "/srv/new/cd")
     command = (
         f"kvmha guest create new1 memory=128 vcpu=1 disk=/srv/new/new1.qcow2 size=10M network=br9 nodes={node} "
-        "iso=/srv/new/installer.iso firmware=uefi tpm=true --stopped & "
+        "iso=/srv/new/installer.iso firmware=uefi tpm=true --stopped --override & "
         "until virsh -q domstate new1 2> /dev/null | grep -q running; do kill -0 $! || exit; sleep 0.2; done; "
         "virsh -q reset new1; wait $!"
     )
@@ -113,7 +113,7 @@ def test_a_first_boot_that_is_cut_off_leaves_no_guest(cluster, node):
     cluster.lab.write_file(node, "/srv/new/user.yaml", USER_DATA)
     command = (
         "kvmha guest create new1 memory=64 vcpu=1 disk=/srv/new/new1.qcow2 size=10M network=br9 "
-        f"nodes={node} image=/srv/new/image.raw user-data=/srv/new/user.yaml & "
+        f"nodes={node} image=/srv/new/image.raw user-data=/srv/new/user.yaml --override & "
         "until virsh -q domstate new1 2> /dev/null | grep -q running; do sleep 0.2; done; kill -9 $!"
     )
     cluster.run(node, "sh", "-c", command, timeout=120)
@@ -144,7 +144,7 @@ def test_cloud_init_ends_the_first_boot_of_a_cloud_image(cluster, node):
     cluster.run(
         node, "kvmha", "guest", "create", "new1", "memory=512", "vcpu=1", "disk=/srv/new/new1.qcow2", "network=br0",
         f"nodes={node}", "image=/srv/new/cloud.raw", "user-data=/srv/new/user.yaml",
-        "network-config=/srv/new/net.yaml", timeout=3600,
+        "network-config=/srv/new/net.yaml", "--override", timeout=3600,
     )  # fmt: skip
     assert cluster.settled()["new1"] == (node,)
     # Its second boot has no seed, and keeps the address of the first.

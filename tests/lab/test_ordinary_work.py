@@ -152,7 +152,7 @@ def test_a_share_comes_late(cluster, pool, undo):  # noqa: F811
     """The share is a mounted folder of this machine, which counts as local: so the guest has one node."""
     path = f"{FOLDER}/{GUEST}.qcow2"
     small_guests.make_image(cluster, "n1", path)
-    add_guest(cluster, "n1", small_guests.definition(GUEST, path), "nodes=n1", QUICK)
+    add_guest(cluster, "n1", small_guests.definition(GUEST, path), "nodes=n1", QUICK, "--override")
     cluster.run("n1", "pcs", "alert", "create", "path=/usr/lib/kvmha/pacemaker-alert", "id=kvmha")
     undo.callback(cluster.run, "n1", "cibadmin", "--delete", "--xml-text", '<alert id="kvmha"/>')
     since = cluster.host.wall_clock()
@@ -186,7 +186,7 @@ def make_linux_image(cluster, folder):
 def test_the_kernel_of_a_new_guest_panics(cluster, pool, tmp_path_factory):  # noqa: F811
     (pool / "linux.raw").write_bytes(make_linux_image(cluster, tmp_path_factory.mktemp("linux")))
     fields = ("memory=256", "vcpu=1", "disk=128M", "network=br0", f"image={FOLDER}/linux.raw", "nodes=n1")
-    kvmha(cluster, "n1", "guest", "create", GUEST, *fields)
+    kvmha(cluster, "n1", "guest", "create", GUEST, *fields, "--override")
     boot = wait_for_answer(cluster, ON_BR0)
     cluster.run("n1", "sh", "-c", PANIC, GUEST)
     cluster.wait("the guest has booted again", lambda: cluster.boot_id_at(ON_BR0) not in ("", boot), limit=60)

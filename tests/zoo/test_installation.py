@@ -133,7 +133,7 @@ def test_a_download_is_whole_or_gone_and_its_password_stays_with_its_server(node
             f"{url}/half/a.qcow2": f"has {len(content) // 2} bytes (expected {len(content)}",
             f"{url}/none/a.qcow2?key=cret7": "cannot download: the server answers 404 Not Found",
             f"http://me:se/cret7@{server}/a.qcow2": "not a URL",
-            f"{FOLDER}/cut.qcow2": "is truncated or damaged",
+            f"{FOLDER}/cut.qcow2": "is damaged or truncated",
             f"{FOLDER}/overlay.qcow2": "keeps part of its data in 'system.raw' too",
         }.items():
             texts.append(kvmha(node, f"image add {source}", rc=2).err)

@@ -92,7 +92,7 @@ class Arrival(io.RawIOBase):
                 with self._unpacker(self) as file:
                     yield from iter(lambda: file.read(CHUNK_BYTES), b"")
             except (EOFError, OSError, lzma.LZMAError, zlib.error) as error:
-                raise UserError(f"{subject} is truncated or damaged: {error} (fetch it again)") from None
+                raise UserError(f"{subject} is damaged or truncated: {error} (fetch it again)") from None
         else:
             yield bytes(self._rest)
         # What follows the packed data counts for the checksum only.

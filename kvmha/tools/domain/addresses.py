@@ -262,9 +262,14 @@ def _read_part(device: Element, tag: str) -> list[dict[str, str]]:
 
 def has_free_port(xml: str) -> bool:
     """Tell whether a device could be plugged into a PCIe root port of a definition with addresses."""
-    domain = parse_tree(xml)
+    return bool(list_free_ports(parse_tree(xml)))
+
+
+def list_free_ports(domain: Element) -> dict[Key, Element]:
+    """Return the PCIe root ports that no address names."""
     used = set(map(find_controller, domain.findall("devices/*")))
-    return any(each.get("model") == ROOT_PORT and key not in used for key, each in list_controllers(domain).items())
+    controllers = list_controllers(domain).items()
+    return {key: each for key, each in controllers if each.get("model") == ROOT_PORT and key not in used}
 
 
 def add_port(xml: str) -> str:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.remedy import subject_of
-from kvmha.tools.domain import boot_order, differences, drives, find_attribute, interfaces, parse_tree
+from kvmha.tools.domain import addresses, boot_order, differences, drives, find_attribute, interfaces, parse_tree
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.domain.sizes import forget_plugging
@@ -72,6 +72,7 @@ def describe_waiting(running: str, xml: str, *, is_edited: bool = True) -> list[
     for tree in trees:
         forget_plugging(tree)
         differences.forget_io_on_drbd(tree)
+    _forget_spare_port(*trees)
     _align_processors(*trees, is_resized=bool({"memory", "vcpu"} & named))
     texts = (ElementTree.tostring(_without_running_state(tree), encoding="unicode") for tree in trees)
     # Those who may only watch read these lines too.
@@ -120,6 +121,14 @@ def _format_part(part: str, old: str | None, new: str | None) -> str:
     old, new = (f"no such {part.partition(' ')[0]}" if value is None else value for value in (old, new))
     forms = {"memory": f"{new} MiB", "vcpu": f"vcpu {new}", "devices of the host": f"{new} {part}"}
     return f"{forms.get(part, f'{part}: {new}')} {LATER}, now {old}"
+
+
+def _forget_spare_port(running: Element, wanted: Element) -> None:
+    """Take out the one free port that kvmha itself adds when a device is plugged into the last one."""
+    free = addresses.list_free_ports(wanted)
+    if len(free) == 1 and free.keys().isdisjoint(addresses.list_controllers(running)):
+        for devices in wanted.findall("devices"):
+            devices[:] = [device for device in devices if device not in free.values()]
 
 
 def _align_processors(running: Element, wanted: Element, *, is_resized: bool) -> None:

@@ -38,7 +38,7 @@ def test_a_file_that_is_cut_off_or_changed_never_gives_another_image(pack):
     chance = random.Random(1)
     for at in (len(file) - 1, *(chance.randrange(20, len(file)) for _ in range(5))):
         for damaged in (file[:at], file[: at - 9] + bytes([file[at - 9] ^ 4]) + file[at - 8 :]):
-            with pytest.raises(UserError, match=r"^a is truncated or damaged"):
+            with pytest.raises(UserError, match=r"^a is damaged or truncated"):
                 list(arrive(damaged, 1000).unpack("a"))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.tools.domain import next_start, sizes
+from kvmha.tools.domain import addresses, next_start, sizes
 from tests.unit.features.guests.commands import XML
 
 MODULE = "<memory model='dimm'><target><size unit='MiB'>1024</size><node>0</node></target></memory></devices>"
@@ -57,3 +57,12 @@ def test_a_feature_waits_that_the_definition_has_lost_since_the_start(started, l
 def test_features_that_libvirt_has_spelled_out_do_not_wait():
     started = "<cpu mode='custom' check='full'><model>Haswell</model><feature policy='require' name='ss'/></cpu>"
     assert next_start.describe_dropped_features(DOMAIN.format(started), DOMAIN.format(f"{CPU}</cpu>")) == []
+
+
+def test_the_spare_port_that_follows_a_plugged_device_does_not_wait_but_more_ports_do():
+    port = "<controller type='pci' index='1' model='pcie-root-port'/>"
+    device = "<rng model='virtio'><address type='pci' bus='0x01' slot='0x00'/></rng>"
+    running = DOMAIN.format(f"<devices>{port}{device}</devices>")
+    with_spare = addresses.add_port(running)
+    assert next_start.describe_waiting(running, with_spare) == []
+    assert len(next_start.describe_waiting(running, addresses.add_port(with_spare))) == 2
