@@ -34,7 +34,7 @@ REMEDIES = {
     MOVE: "it ends by itself, also if that command has died",
     RESTART: advise("kvmha guest start {resource}", "ends its work", condition=_IF_DEAD),
     DISK_COPY: advise("kvmha migrate {resource}", "reverts it", node="{node}", condition=_IF_DEAD),
-    SHUTDOWN: advise("kvmha cluster start", "ends the hold"),
+    SHUTDOWN: advise("kvmha cluster start", "ends the hold", condition="when the shutdown is over,"),
     EXCLUSION: with_remedy("the ban ends when that replica is up to date", advise("kvmha drbd status")),
     NEW_DISK: with_remedy("if the command that makes it has died, run it again", advise("kvmha disk list")),
 }

@@ -185,6 +185,8 @@ def type_remedy(world, remedy, printed_on):
     without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
     if done.rc and any(f"connect to host {name} " in done.err for name in without_uplink):
         raise HiddenFaultError("a host that ssh does not reach")
+    if done.rc == REFUSED and "has just died" in done.err and not all(each.is_up for each in world.nodes.values()):
+        raise HiddenFaultError("a lock that NFS keeps for a dead node")
     if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
         # Quorum is back, and the guest rightly waits for the rest of its adoption.
         return done
@@ -205,6 +207,12 @@ def _has_current_replicas(node):
 
 def _has_element(world, path):
     return any(partition.cib.root.xpath(path) for partition in invariants.find_partitions(world))
+
+
+def _has_shell_guest(world):
+    """Tell that also of a node without quorum."""
+    daemons = (node.part(Pacemaker) for node in world.nodes.values() if node.is_up)
+    return any(each.is_running and each.has_joined and each.partition.cib.root.xpath(SHELL_GUEST) for each in daemons)
 
 
 def _only_shows(remedy):
@@ -266,7 +274,7 @@ class Operator:
         if self.is_whole:
             self.world.settle()
         else:
-            if _has_element(self.world, SHELL_GUEST):
+            if _has_shell_guest(self.world):
                 # The shell agent's start does not wait for the locks of a dead node.
                 self.world.sleep(NFS_LEASE_S)
             self.world.wait_until(self.world.is_at_rest, REST_S)

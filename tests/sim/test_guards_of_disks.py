@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 
+import pytest
+
 from tests.sim import clusters, faults, invariants
 from tests.sim.files import Folder
 from tests.sim.guests import DROP, STOP
@@ -78,6 +80,7 @@ def test_a_guest_that_its_agent_has_resumed_stays_on_its_disk():
     assert_runs_on_old_disk(world)
 
 
+@pytest.mark.forged("the definition is edited past the claim of the move")
 def test_a_disk_that_has_taken_the_place_of_the_copied_one_stays():
     world = stopped_guest()
     other = f"{clusters.SHARED}/repaired.qcow2"
@@ -102,6 +105,8 @@ def test_a_disk_that_the_guest_does_not_release_is_not_given_up():
     world.guests.allow("db1", DROP)
     assert "has not released vdb" in world.kvmha("n1", "disk remove db1 vdb", rc=1).err
     assert [disk.unused_since for disk in pair.read_disks(world).values()] == [0]
+    # The remedy asks for this: unmount it in the guest.
+    world.part(Habits).keep_disks.discard("db1")
 
 
 def test_prune_keeps_a_disk_that_a_resource_has_named_since_it_looked():

@@ -109,6 +109,7 @@ def test_a_guest_that_does_not_come_back(world):
         invariants.check_guests_run(world)
 
 
+@pytest.mark.forged("status is replaced by one that lies")
 def test_a_status_that_says_well_wrongly(world, monkeypatch):
     ban(world, "by-hand")
     invariants.check_status(world)

@@ -338,7 +338,7 @@ def test_own_constraints_are_named_and_not_ignored():
     points = {point["name"]: point for point in status.amiss}
     assert status.values["unread"] == []
     assert points["resources"]["said"].startswith("db1: held by a shutdown of the cluster, and stays stopped for 9 min")
-    assert points["resources"]["remedy"] == "kvmha cluster start ends the hold"
+    assert points["resources"]["remedy"] == "when the shutdown is over, kvmha cluster start ends the hold"
     assert points["constraints"]["said"].startswith("web1: kvmha guest restart ties it to n1, for 4 min")
     assert "held by a shutdown" in world.kvmha("n1", "guest start db1").err
 

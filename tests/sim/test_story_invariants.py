@@ -76,10 +76,12 @@ def test_a_timer_that_never_rests(noise, monkeypatch):
         stories.end(world)
 
 
-def test_the_temporary_folder_of_a_service_that_just_runs_is_no_noise():
+def test_the_temporary_folder_of_a_program_that_just_runs_is_no_noise():
     world = pace.slow_down(pair(), "program_s")
     trial = World.load(world.store())
     before = trial.nodes["n1"].files.names("/run")
+    for each in (world, trial):
+        each.start("n1", "kvmha", "status")
     assert trial.wait_until(lambda: trial.nodes["n1"].files.names("/run") != before, 120)
     trial.close()
     assert silence.listen(world, trial.clock - world.clock + 0.01) == []

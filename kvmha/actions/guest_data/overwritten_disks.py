@@ -21,6 +21,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import stopped_resources
+from kvmha.policy.timing.operations import NFS_LEASE_S
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
@@ -41,6 +42,8 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
 
 LIBVIRT_TIMEOUT_S = 15.0
+
+AFTER_A_DEATH = f"if a node has just died, NFS keeps its lock for about {NFS_LEASE_S} s: try again then"
 
 
 class GuestDisk(Record):
@@ -261,7 +264,8 @@ def refuse_locked(host: Host, disks: Sequence[GuestDisk]) -> None:
             with layers.reach(host, disk.disk, write=True) as access, qemu_nbd.open_image(host, access):
                 pass
         except (CommandError, OSError) as error:
-            raise UserError(about(disk.target, f"cannot write {disk.path} on this node: {error}")) from None
+            problem = about(disk.target, f"cannot write {disk.path} on this node: {error}")
+            raise UserError(problem, AFTER_A_DEATH if "another process" in str(error) else "") from None
 
 
 def write_disks(

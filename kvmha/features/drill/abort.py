@@ -41,6 +41,9 @@ def abort_drill(host: Host, report: Callable[[str], None]) -> AbortResult:
     own_faults = faults.revert_fault(host)
     for name in own_faults:
         report(f"reverted on this node: {name}")
+    if not own_faults and not lock.is_held(host) and not drill_store.find_unfinished(host):
+        # No task: each shutdown asks every node.
+        return AbortResult(faults=(), ended="", reverted=())
     with record_task(host, "drill abort"):
         return _end_runner(host, own_faults, report)
 

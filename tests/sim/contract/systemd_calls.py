@@ -68,7 +68,7 @@ CALLS = {
     ),
     "a timer starts its service unless it is stopped": (
         """systemd-run --quiet --collect --unit=played --on-active=10min touch /run/never
-        systemctl is-active played.timer played.service; systemctl stop played.timer played.service 2>/dev/null
+        systemctl is-active played.timer played.service; systemctl stop played.timer
         systemd-run --quiet --collect --unit=played --on-active=0.1 --timer-property=AccuracySec=10ms touch /run/played
         until_there played; until_gone played.timer; rm played; ls never""",
         """active

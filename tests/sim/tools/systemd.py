@@ -124,12 +124,17 @@ class Systemd:
     def set_state(self, unit, state):
         unit.state = state
         if not unit.is_on and unit.get("CollectMode") in ("inactive-or-failed", state) and not unit.job:
-            timer = self.units.get(unit.name.replace(".service", ".timer"), unit)
-            if not timer.is_on:
-                self.units.pop(unit.name, None)
-                self.units.pop(timer.name, None)
+            self._collect(unit)
         if not unit.is_background:
             self.world.changed()
+
+    def _collect(self, unit):
+        """Unload a transient service and its timer once both are off."""
+        stem = unit.name.rpartition(".")[0]
+        both = [self.units[name] for name in (f"{stem}.service", f"{stem}.timer") if name in self.units]
+        if not any(each.is_on for each in both):
+            for each in both:
+                del self.units[each.name]
 
     # -------------------------------------------------------------------- jobs
 
