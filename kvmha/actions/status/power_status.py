@@ -100,7 +100,10 @@ def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[Pr
         yield _point(BAD, text, advise("journalctl --unit=kvmha-shutdown", "shows how far it is", node=owners[0]), held)
     else:
         text = f"{hold} by a shutdown that no node is continuing, for {format_duration(left_s)} more at most"
-        yield _point(BAD, text, advise(END_IT, "removes the hold"), held)
+        # Without their Pacemaker they may still be shutting down.
+        away = ", ".join(node.name for node in status.nodes if node.is_pending or not node.is_online)
+        condition = f"once the shutdown of {away} has ended," if away else ""
+        yield _point(BAD, text, advise(END_IT, "removes the hold", condition=condition), held)
 
 
 def _judge_drains(root: Element, status: ClusterStatus, now: float) -> Iterator[ProtectionPoint]:
