@@ -16,7 +16,9 @@ MORE_SEEDS = (*range(9, 21), 237710442)
 
 SEEDS = [*range(1, 9), *(pytest.param(seed, marks=pytest.mark.slow(rare="more walks on NFS")) for seed in MORE_SEEDS)]
 
-PAIR_SEEDS = [pytest.param(seed, marks=pytest.mark.slow(rare="long walks on the pair")) for seed in range(1, 5)]
+PAIR_SEEDS = [
+    pytest.param(seed, marks=pytest.mark.slow(rare="long walks on the pair")) for seed in (*range(1, 5), 959919191)
+]
 
 FIRST_MOVES = (5, 6, 7, 12, 21, 27, 29, 36, 37)
 """Seeds of the pair whose first move draws a lasting fault."""

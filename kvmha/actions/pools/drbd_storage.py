@@ -265,7 +265,10 @@ class DrbdStorage(PoolStorage):
         banned = replica_bans.read(document.records, disk)
         is_configured = drbd_resources.is_configured(document.root, disk.name)
         is_alone = self.absent in disk.nodes
-        if disk.state == MAKING and is_configured and (node in banned or (is_alone and self.absent not in banned)):
+        has_left = is_alone and self.absent not in banned
+        # A clone's volumes cannot be made later.
+        has_returned = bool(banned.keys() - {self.absent}) and disk.work != "clone"
+        if disk.state == MAKING and is_configured and (node in banned or has_left or has_returned):
             # It has no data yet, and this replica may never have seen the other one.
             drbd_resources.remove(self.host, disk.name)
             is_configured = False
