@@ -287,4 +287,5 @@ def loop_device(folder):
         (folder / "lun").symlink_to(device)
         yield device
     finally:
+        (folder / "lun").unlink(missing_ok=True)
         Host().run("losetup", "--detach", device, timeout=30)

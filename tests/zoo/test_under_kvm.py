@@ -159,7 +159,8 @@ def test_a_created_guest_on_a_device(pair):
         done = pair.create("kvm1", "memory=128M", f"disk={device}", IMAGE)
         try:
             assert "emulated" not in done.err
-            assert '"aio":"native"' in pair.take_through("kvm1")
+            arguments = pair.take_through("kvm1")
+            assert ('"driver":"host_device"' in arguments, '"aio":"native"' in arguments) == (True, False)
         finally:
             pair.kvmha("guest", "remove", "kvm1")
 
@@ -169,6 +170,8 @@ def test_a_disk_with_native_io_moves_to_a_file_while_its_guest_runs(pair):
     with one_node.loop_device(pair.node.folder) as device:
         pair.create("kvm7", "memory=128M", f"disk={device}", IMAGE)
         try:
+            pair.kvmha("guest", "set", "kvm7", "--", "--edit", "target=vda", "--disk", "driver.io=native")
+            assert "native" in pair.read_xml("kvm7")
             pair.node.start("kvm7")
             pair.kvmha("disk", "move", "kvm7", "vda", "nas")
             pair.node.sh("qemu-img compare -U boot.raw nas/kvm7-vda.*.qcow2")
