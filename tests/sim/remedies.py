@@ -152,6 +152,10 @@ def _list_steps(point):
     return [remedy for remedy in parse_remedies(point) if not remedy.command.startswith(UNPLAYED_VIEWS)]
 
 
+def _comes_last(point):
+    return any("all else is well" in remedy.condition for remedy in parse_remedies(point))
+
+
 def type_first(world, node, name):
     """Type the first remedy of the points of status with this name, in the world itself."""
     points = json.loads(world.kvmha(node, "status --json").out)["points"]
@@ -187,6 +191,8 @@ def type_remedy(world, remedy, printed_on):
         raise HiddenFaultError("a host that ssh does not reach")
     if done.rc == REFUSED and "has just died" in done.err and not all(each.is_up for each in world.nodes.values()):
         raise HiddenFaultError("a lock that NFS keeps for a dead node")
+    if done.rc == 1 and "--without" in remedy.words and world.nodes[node].unmounted:
+        raise HiddenFaultError("a share that is not mounted")
     if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
         # Quorum is back, and the guest rightly waits for the rest of its adoption.
         return done
@@ -240,7 +246,7 @@ class Operator:
             self._wait_for_rest()
             points = self._read_points(node)
             # A remedy of several steps is finished first.
-            points.sort(key=lambda point: point["name"] != self.mending)
+            points.sort(key=lambda point: (_comes_last(point), point["name"] != self.mending))
             advised = [(point["name"], remedy) for point in points for remedy in _list_steps(point)]
             new = [(name, remedy) for name, remedy in advised if remedy not in self.typed and self.can_type(remedy)]
             amiss = _list_amiss(points)

@@ -12,12 +12,13 @@ from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
 from tests.sim.walk import PairWalk, Walk
 
-MORE_SEEDS = (*range(9, 21), 237710442)
+MORE_SEEDS = (*range(9, 21), 237710442, 959919203)
 
 SEEDS = [*range(1, 9), *(pytest.param(seed, marks=pytest.mark.slow(rare="more walks on NFS")) for seed in MORE_SEEDS)]
 
 PAIR_SEEDS = [
-    pytest.param(seed, marks=pytest.mark.slow(rare="long walks on the pair")) for seed in (*range(1, 5), 959919191)
+    pytest.param(seed, marks=pytest.mark.slow(rare="long walks on the pair"))
+    for seed in (*range(1, 5), 959919191, 959919200)
 ]
 
 FIRST_MOVES = (5, 6, 7, 12, 21, 27, 29, 36, 37)

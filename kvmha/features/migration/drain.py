@@ -25,6 +25,7 @@ from kvmha.policy import drain_plan, migration_devices
 from kvmha.policy.claims import CONTROL, DRAIN
 from kvmha.policy.drain_plan import DrainGuest, DrainTarget
 from kvmha.policy.migration_preflight import judge_migration
+from kvmha.policy.replica import INCONSISTENT, Replica
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import drbd
@@ -284,7 +285,7 @@ def data_loss_errors(context: MigrationContext, node: str) -> list[str]:
                 is_safe = any(peer.is_up_to_date for peer in replica.peers)
             else:
                 is_safe = replica.is_up_to_date or any(peer.is_up_to_date for peer in elsewhere)
-            if not is_safe:
+            if not is_safe and not _has_no_data(replica):
                 errors.append(f"DRBD resource {replica.resource} would be left without an UpToDate replica")
     current = {
         state.name: disks.up_to_date_resources(state.attributes) for state in context.status.nodes if state.is_online
@@ -295,6 +296,12 @@ def data_loss_errors(context: MigrationContext, node: str) -> list[str]:
         for disk in sorted(current.get(node, set()) - elsewhere_current - local_resources)
     ]
     return errors
+
+
+def _has_no_data(replica: Replica) -> bool:
+    """Tell whether all sides are Inconsistent, as those of a disk that an interrupted command has begun to make."""
+    volumes = [*replica.volumes, *(volume for peer in replica.peers for volume in peer.volumes)]
+    return all(peer.agrees for peer in replica.peers) and all(volume.disk == INCONSISTENT for volume in volumes)
 
 
 class Drain:
