@@ -22,12 +22,9 @@ SOURCES = "/etc/apt/sources.list"
 DESCRIBE = "hostname; cat /etc/machine-id /etc/ssh/ssh_host_ed25519_key.pub; ls /etc/cloud/cloud-init.disabled"
 
 
-def finish(page):
-    assert page.find("[role=log] + div .notice", limit=BOOT_LIMIT_S).text == "Done", page.text("dialog")
-    said = page.text("[role=log]")
-    page.finish()
-    print(said)
-    return said
+def finish(page, last_words):
+    page.find("[role=log] + div .notice", limit=BOOT_LIMIT_S)
+    page.finish(last_words)
 
 
 def log_in(cluster, address, command):
@@ -53,7 +50,7 @@ def make_template(page, key):
     page.click("Show console")
     page.wait("the screen is drawn", lambda: page.script(LIT_PIXELS))
     page.keep_screenshots("first-boot")
-    finish(page)
+    finish(page, "new1: stopped")
 
 
 def test_two_clones_of_a_template_have_their_own_addresses_and_host_keys(cluster, pool, page, tmp_path_factory):
@@ -66,7 +63,7 @@ def test_two_clones_of_a_template_have_their_own_addresses_and_host_keys(cluster
         for name, own in (("new2", "10.77.0.61"), ("new3", "10.77.0.62")):
             choose(page, "new1", "Clone")
             page.start(f"kvmha guest clone new1 {name} address={own}/24", name=name, address=f"{own}/24")
-            assert f"{name}: running on" in finish(page)
+            finish(page, f"{name}: running on")
             seen.append(log_in(cluster, own, DESCRIBE))
             assert seen[-1][0] == name
         assert [first == second for first, second in zip(*seen)] == [False, False, False, True]
@@ -77,10 +74,10 @@ def test_two_clones_of_a_template_have_their_own_addresses_and_host_keys(cluster
         wait_for_row(page, "new3", "stopped")
         choose(page, "new3", "Login and address")
         page.start("kvmha guest set new3 address=10.77.0.63/24", address="10.77.0.63/24")
-        assert "new3: gets address at its next start" in finish(page)
+        finish(page, "new3: gets address at its next start")
         choose(page, "new3", "Login and address")
         page.start("kvmha guest set new3 password-file=-", password="secret7")
-        finish(page)
+        finish(page, "at its next start")
 
     kvmha(cluster, "n1", "guest", "start", "new3")
     assert log_in(cluster, "10.77.0.63", DESCRIBE) == seen[1]
