@@ -300,8 +300,9 @@ def data_loss_errors(context: MigrationContext, node: str) -> list[str]:
 
 def _has_no_data(replica: Replica) -> bool:
     """Tell whether all sides are Inconsistent, as those of a disk that an interrupted command has begun to make."""
-    volumes = [*replica.volumes, *(volume for peer in replica.peers for volume in peer.volumes)]
-    return all(peer.agrees for peer in replica.peers) and all(volume.disk == INCONSISTENT for volume in volumes)
+    disks = {volume.disk for volume in replica.volumes}
+    disks |= {volume.disk for peer in replica.peers for volume in peer.volumes}
+    return disks == {INCONSISTENT} and all(peer.agrees for peer in replica.peers)
 
 
 class Drain:
