@@ -795,7 +795,7 @@ class FakeLibvirt:
         self._enter("set_migration_note")
         self.notes[guest.name] = text
 
-    def mark_resource(self, guest: GuestIdentity, resource: str, *, drbd=(), source="") -> None:
+    def mark_resource(self, guest: GuestIdentity, resource: str, *, drbd=(), source="", disks_digest="") -> None:
         self._enter("mark_resource")
         found = self._find(guest)
         if found is not None:

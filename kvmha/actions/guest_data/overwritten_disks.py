@@ -265,7 +265,7 @@ def refuse_locked(host: Host, disks: Sequence[GuestDisk]) -> None:
                 pass
         except (CommandError, OSError) as error:
             problem = about(disk.target, f"cannot write {disk.path} on this node: {error}")
-            raise UserError(problem, AFTER_A_DEATH if "another process" in str(error) else "") from None
+            raise UserError(problem, AFTER_A_DEATH if qemu_nbd.LOCKED in str(error) else "") from None
 
 
 def write_disks(

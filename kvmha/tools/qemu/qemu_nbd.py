@@ -25,6 +25,9 @@ if TYPE_CHECKING:
 
 PROGRAM = "qemu-nbd"
 
+LOCKED = "Is another process using the image"
+"""QEMU's words for an image that has a lock."""
+
 START_LIMIT = 60.0
 END_LIMIT = 2.0
 
