@@ -41,6 +41,7 @@ from kvmha.policy import (
     timing,
 )
 from kvmha.policy.formats import format_count
+from kvmha.policy.pools import MAKING
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
 from kvmha.policy.protection.guests import as_watched
 from kvmha.record import Record
@@ -184,7 +185,7 @@ def _query_all(host: Host, scheduler: _Scheduler, answers: SchedulerAnswers, fol
         lambda: _query_libvirt(host, source, answers.domains),
         lambda: node_report.query_reports(host, _list_online(source)),
         lambda: power_status.gather_points(host, source),
-        lambda: _local_drbd(host) if source.status is not None else (),
+        lambda: _local_drbd(host, source.document.records) if source.status is not None else (),
         lambda: command_status.query_claims(host) if source.status is not None else None,
     )
     if answers.answering != libvirt.answered:
@@ -334,15 +335,23 @@ def _local_alerts(host: Host) -> tuple[ProtectionPoint, ...]:
     return tuple(ProtectionPoint(name="alerts here", level=REDUCED, said=text, remedy=remedy) for text in mistakes)
 
 
-def _local_drbd(host: Host) -> tuple[ProtectionPoint, ...]:
+def _list_disks_being_made(live: Cib) -> set[str]:
+    """Return the disks that have no data yet; the points ``commands`` and ``unfinished`` name them."""
+    with contextlib.suppress(UserError):
+        return {disk.name for disk in pool_disks.read(live).values() if disk.state == MAKING}
+    return set()
+
+
+def _local_drbd(host: Host, live: Cib) -> tuple[ProtectionPoint, ...]:
     """Return the state of DRBD on this node, which has more than the promotion scores in the cluster."""
     if not host.exists(drbd.LOADED):
         return ()
     from kvmha.actions.status import resync_status
     from kvmha.resources.drbd import lasting_file, local_replica
 
+    being_made = _list_disks_being_made(live)
     try:
-        local = local_replica.gather_redundancies(host)
+        local = [each for each in local_replica.gather_redundancies(host) if each.resource not in being_made]
         resync = resync_status.gather_points(host) if any(each.copies < each.wanted for each in local) else ()
     except CommandError as error:
         return (ProtectionPoint(name="drbd here", level=UNKNOWN, said=f"DRBD does not answer: {error}"),)
