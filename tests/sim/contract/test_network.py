@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import http.server
 import os
+import socket
 import threading
+import time
 
 import pytest
 
@@ -14,7 +16,7 @@ from kvmha.tools.network import ip_address, network_path, service_probe, ss
 from tests import private_libvirt
 from tests.contract.namespaces import Machine, Switch
 from tests.sim.contract.two_hosts import assert_same, run_played
-from tests.sim.tools import libvirt, services
+from tests.sim.tools import libvirt, network_paths, services
 from tests.sim.world import World
 
 pytestmark = pytest.mark.system
@@ -152,3 +154,16 @@ def test_a_played_service_answers_as_a_real_one(world, real_guest):
 def test_the_played_programs_tell_of_addresses_and_paths_as_the_real_ones(world):
     played = run_played(lambda host, _folder: addresses_and_paths(host), "/root", world)
     assert_same(played, list(addresses_and_paths(Host())))
+
+
+@pytest.mark.usefixtures("real_guest")
+def test_the_played_ss_tells_the_silence_of_a_connection_as_the_real_one():
+    with socket.create_server((NODE, PORT)), socket.create_connection((NODE, PORT)):
+        time.sleep(1.1)
+        real = Host().run(*ss.STREAMS, timeout=60).out
+    pid = os.getpid()
+    silence_s = ss.silence_s(real, pid)
+    assert 1 <= silence_s < 100
+    played = network_paths.format_stream(pid, silence_s)
+    assert ss.silence_s(played, pid) == silence_s
+    assert ss.silence_s(played, pid + 1) is ss.silence_s(real, pid + 1) is None

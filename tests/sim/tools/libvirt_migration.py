@@ -34,6 +34,9 @@ class Incoming:
     operation = "migration in"
     phase = "prepare"
 
+    def __init__(self, migration):
+        self.migration = migration
+
     def abort(self):
         pass
 
@@ -55,7 +58,7 @@ class Outgoing:
         self.flags = flags
         self.copy = None
         self.parts = None
-        self.began_at = self.world.clock
+        self.began_at = self.sent_at = self.world.clock
         self.is_aborted = self.was_running = self.is_handed_over = False
         self.seconds = self.world.part(Pace).migration_s
         self.part_count = max(round(self.seconds / PART_S), 2)
@@ -91,11 +94,16 @@ class Outgoing:
             self.copy = self.arriving.launch(definition, is_incoming=True)
         finally:
             libvirt_hooks.wait(target.node, self.domain.name)
-        self.copy.job = Incoming()
+        self.copy.job = Incoming(self)
         self.arriving.bind_to_client(self.world.process, ends_with_client=True, path=target.path)
 
     def _can_send(self):
         return self.world.can_reach(self.qemu.node, self.copy.node, self.path)
+
+    @property
+    def silence_s(self):
+        """For how long the copy has got nothing over its connection."""
+        return 0.0 if self._can_send() else self.world.clock - self.sent_at
 
     def perform(self, source):
         """Send the memory, and pause the guest."""
@@ -110,6 +118,7 @@ class Outgoing:
             self.world.wait_until(lambda: self.is_aborted, SLOW_PART_S if is_slow else self.seconds / self.part_count)
             self.world.wait_until(lambda: self.is_aborted or self._can_send())
             self._check_progress()
+            self.sent_at = self.world.clock
         # To pause, QEMU waits for the writes that are under way.
         self.world.wait_until(lambda: not self.qemu.is_held)
         self._check_progress()

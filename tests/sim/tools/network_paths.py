@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.sim.programs import Exit, NotPlayed, program
+from tests.sim.tools import qemu
 
 
 @program("getent")
@@ -32,6 +33,19 @@ def ping(process):
 
 @program("ss")
 def ss(process):
-    """List no connection: what a dead process has sent over a cut link is lost here, and does not arrive late."""
-    if "fin-wait-1" not in process.argv:
+    """List the connections over which copies of guests get their memory.
+
+    No other is left: what a dead process has sent over a cut link is lost here, and does not arrive late.
+    """
+    if "fin-wait-1" in process.argv:
+        return ""
+    if "established" not in process.argv:
         raise NotPlayed(" ".join(process.argv))
+    copies = [each for each in qemu.running(process.node) if each.job and each.job.operation == "migration in"]
+    return "".join(format_stream(each.process.pid, each.job.migration.silence_s) for each in copies)
+
+
+def format_stream(pid, silence_s):
+    """Return the line of a connection, of whose columns only the process and one clock are true."""
+    clock = f" lastrcv:{round(silence_s * 1000)}" if silence_s else ""
+    return f'0 0 0.0.0.0:49152 0.0.0.0:55754 users:(("qemu-system-x86",pid={pid},fd=13)){clock} minrtt:0.037\n'
