@@ -7,6 +7,7 @@ import pytest
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.units import MIB
+from kvmha.resources.drbd import held_mark
 from kvmha.tools.pacemaker.promotion_constraints import PromotedResource, create_argv, exclusion_xml
 from tests.sim import clusters, invariants, sites
 from tests.sim.guests import DROP, END, REWIND, STOP
@@ -156,6 +157,10 @@ def test_a_standby_amid_a_command_moves_the_guest_live(line, step):
     boots = [node.boots for node in world.nodes.values()]
     with held(world, line, step, node="n2"):
         world.run("n2", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on")
+        assert world.wait_until(lambda: not world.nodes["n1"].part(Drbd).replicas, 120)
+        world.sleep(2)
+        # n2 would take a marked replica for promoted, until the next round of kvmha-watch on n1.
+        assert held_mark.list_marked(world.nodes["n1"].host) == []
         world.sleep(120)
         assert invariants.find_places(world) == {"web1": "n2"}, world.story()
     assert [node.boots for node in world.nodes.values()] == boots
