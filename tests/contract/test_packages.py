@@ -175,9 +175,13 @@ def test_lintian_has_no_error_and_no_warning(checkout):
     assert run("lintian", "--no-cfg", "--fail-on", "error,warning", *packages, cwd=checkout) == ""
 
 
+@pytest.mark.system
 @pytest.mark.parametrize("system", SYSTEMS)
 def test_the_manuals_command_finds_all_that_the_rpms_of_a_system_require(checkout, rpms, tmp_path, system):
-    """The system is one package that provides the names. Nothing is installed: the scripts would need a shell."""
+    """The system is one package that provides the names. Nothing is installed: the scripts would need a shell.
+
+    dnf wants root even for that.
+    """
     python, provided = SYSTEMS[system]
     (tmp_path / "system.spec").write_text(SYSTEM_SPEC.format(provided))
     run("rpmbuild", "-bb", f"--define=_topdir {tmp_path}", tmp_path / "system.spec")
