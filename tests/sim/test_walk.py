@@ -18,7 +18,7 @@ SEEDS = [*range(1, 9), *(pytest.param(seed, marks=pytest.mark.slow(rare="more wa
 
 PAIR_SEEDS = [
     pytest.param(seed, marks=pytest.mark.slow(rare="long walks on the pair"))
-    for seed in (*range(1, 5), 959919191, 959919200)
+    for seed in (*range(1, 5), 112116750, 959919191, 959919200)
 ]
 
 FIRST_MOVES = (5, 6, 7, 12, 21, 27, 29, 36, 37)

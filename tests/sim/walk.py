@@ -309,6 +309,15 @@ class Walk(BaseWalk):
         else:
             faults.repair_hosts(self.world)
 
+    def _type_each(self, lines, indent=""):
+        """Type commands one after the other, and return those that are refused."""
+        refused = []
+        for line in lines:
+            if self._finish(self._type(line, indent)).rc == 2:
+                refused.append(line)
+            self.world.settle()
+        return refused
+
     def _end_faults(self):
         """Bring the nodes back, type the interrupted commands again, and check what must hold then."""
         world = self.world
@@ -322,11 +331,12 @@ class Walk(BaseWalk):
             # A drained node that is fenced as it returns stays off, until a person switches it on.
             faults.end_all(world)
         remedies.check_status(world, is_whole=True)
-        lines = self.unfinished
-        self.unfinished = []
-        for line in (*lines, *(f"undrain {name}" for name in self._list_drained())):
-            self._finish(self._type(line, "again: " if line in lines else ""))
-            world.settle()
+        undrains = [f"undrain {name}" for name in self._list_drained()]
+        refused = self._type_each(tuple(self.unfinished), "again: ")
+        self._type_each(undrains)
+        if undrains:
+            # A drained node refuses what needs its replicas.
+            self._type_each(refused, "again: ")
         self.unfinished = []
         driver.check_end(world, leaves=("standby",))
         # A disk that has left the definition may stay in the guest until its next start.
