@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks
-from tests.sim import clusters, invariants, pair, remedies
+from tests.sim import clusters, faults, invariants, pair, remedies
 
 
 @clusters.stored
@@ -60,6 +60,15 @@ def test_a_command_is_refused_with_the_remedy_or_passes(mark, remedy, passing):
         done = world.kvmha("n1", f"{LINES[name]} --dry-run")
         assert done.rc == (0 if name in passing else 2), (name, done.err)
         assert name in passing or remedy in done.err, (name, done.err)
+
+
+def test_without_quorum_no_refusal_advises_to_go_on_with_the_work():
+    world = stopped_guest()
+    pair.edit_cib(world, stop(kept_stopped.REMOVAL))
+    faults.inject(world, faults.QUORUM, world.nodes["n1"])
+    world.sleep(30)
+    for name in {*LINES} - {"restore", "set", "start"}:
+        assert "no quorum: n1 does not see n2, n3" in world.kvmha("n1", LINES[name], rc=2).err, name
 
 
 def test_the_work_of_a_dead_node_is_shown_until_its_remedy_has_run():

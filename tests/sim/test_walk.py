@@ -12,7 +12,7 @@ from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
 from tests.sim.walk import PairWalk, Walk
 
-MORE_SEEDS = (*range(9, 21), 237710442, 959919203)
+MORE_SEEDS = (*range(9, 21), 237710442, 315821219, 959919203)
 
 SEEDS = [*range(1, 9), *(pytest.param(seed, marks=pytest.mark.slow(rare="more walks on NFS")) for seed in MORE_SEEDS)]
 

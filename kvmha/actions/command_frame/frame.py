@@ -93,7 +93,16 @@ class Operation:
 
         ``disk`` is the target of a verb on one disk; ``order`` is as in the record that this command would leave.
         """
-        unfinished.refuse(live, self._verb, *self._guests, disk=disk, order=order)
+        try:
+            unfinished.refuse(live, self._verb, *self._guests, disk=disk, order=order)
+        except UserError:
+            # Not at the top: the timers load this module in each run.
+            from kvmha.actions.admission import safety
+
+            # Nothing continues that work without a majority, so that is said first.
+            with contextlib.suppress(CommandError):
+                safety.refuse_without_majority(self._access.host, safety.query_status(self._access.host))
+            raise
         return live
 
     def find_begun(self, live: Document, kind: str) -> tuple[UnfinishedWork, ...]:
