@@ -169,10 +169,15 @@ def plan_ci(files):
     ]
 
 
-def plan_ordinary(files):
-    """Return the run of all tests that are not slow, but for those on DRBD."""
+def plan_on_daemons(files):
+    """Return the run of all tests that need root and are not slow, but for those on DRBD."""
     stages = make_stages(files, ORDINARY, may_be_empty=False)
-    return [[[IMAGE], [PACKAGE, stages[CONTAINERS]], [stages[SYSTEM]], [stages[ROOTLESS]]]]
+    return [[[IMAGE], [PACKAGE, stages[CONTAINERS]], [stages[SYSTEM]]]]
+
+
+def plan_rootless(files):
+    """Return the run of all other tests that are not slow. It names each test as it ends, as the run is long."""
+    return [[[make_stages(files, ORDINARY, may_be_empty=False, options=("--verbose",))[ROOTLESS]]]]
 
 
 def plan_changed(files, touched):

@@ -8,7 +8,10 @@ PASSED = "tests/runner/passed.txt"
 """The commit on which each part has last passed. It is committed, so that another checkout can go on."""
 
 VERBS = "verbs"
-"""The part with all tests that are not slow, but for the pair's. Each verb has its real story there."""
+"""The part with all tests on real daemons that are not slow, but for the pair's. Each verb has its story there."""
+
+SIMULATION = "simulation"
+"""The part with all other tests that are not slow. Most of its time goes into simulated stories."""
 
 STORIES = {
     "pair": (
@@ -32,7 +35,7 @@ STORIES = {
 DEBIAN_TESTING = "debian-testing"
 
 PYTHONS = {f"python-{version}": version for version in ("3.9", "3.10", "3.12", "3.13", "3.14")}
-"""The parts with the quick tests on each other Python. On 3.11, that of Debian 12, they are in the part ``verbs``."""
+"""The parts with the quick tests on each other Python. On 3.11, that of Debian 12, they are in ``simulation``."""
 
 ON_VAGRANT = {
     "vagrant": ("tests/lab/drbd/test_vagrant_drill.py", "tests/lab/drbd/test_under_kvm.py"),
@@ -40,7 +43,7 @@ ON_VAGRANT = {
 }
 """The parts that type vagrant/README.md, and run a Linux under KVM. Their time comes on top of the four hours."""
 
-PARTS = (VERBS, *STORIES, DEBIAN_TESTING, *PYTHONS, *ON_VAGRANT)
+PARTS = (SIMULATION, VERBS, *STORIES, DEBIAN_TESTING, *PYTHONS, *ON_VAGRANT)
 
 SOURCES = dict.fromkeys((DEBIAN_TESTING, *PYTHONS), ("agents/", "handlers/", "kvmha/", "setup.cfg"))
 """These parts are about versions and not about a feature, so any change of the code makes them due."""
@@ -54,7 +57,9 @@ def plan_part(part, files):
         return plans.plan_debian_testing()
     if part in ON_VAGRANT:
         return plans.plan_vagrant(ON_VAGRANT[part])
-    return plans.plan_ordinary(files) if part == VERBS else plans.plan_all(STORIES[part])
+    if part == SIMULATION:
+        return plans.plan_rootless(files)
+    return plans.plan_on_daemons(files) if part == VERBS else plans.plan_all(STORIES[part])
 
 
 def find_reason_to_run(checkout, part, files):

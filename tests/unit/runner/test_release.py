@@ -34,8 +34,8 @@ def list_due(tested, checkout):
     ("path", "due"),
     [
         ("docs/drbd.md", []),
-        ("cockpit/main.js", ["verbs"]),
-        ("kvmha/resources/drbd/stop.py", ["verbs", "pair", "pair-faults", *VERSIONS]),
+        ("cockpit/main.js", ["simulation", "verbs"]),
+        ("kvmha/resources/drbd/stop.py", ["simulation", "verbs", "pair", "pair-faults", *VERSIONS]),
         ("setup.cfg", VERSIONS),
         ("tests/lab/drbd/test_pair_migrations.py", ["pair-faults"]),
         ("vagrant/README.md", ["verbs", "vagrant", "vagrant-by-hand"]),
@@ -72,5 +72,5 @@ def test_by_the_table_each_part_fits_an_hour_and_all_fit_four(checkout):
     sums = [sum(seconds[file] for file in files) for files in release.STORIES.values()]
     sums += [seconds[plans.MAIN_STORY], *[QUICK_S] * len(release.PYTHONS)]
     assert max(sums) < HOUR_S
-    # The table has no times for the part "verbs", which gets three quarters of an hour.
+    # The table has no times for the parts "simulation" and "verbs".
     assert sum(sums) < 3.25 * HOUR_S
