@@ -50,6 +50,9 @@ if TYPE_CHECKING:
     from kvmha.policy.data_loss import DataLoss
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
+REVERT_WAIT_S = 120.0
+"""For the end of an attempt to revert a drill."""
+
 POLL_S = 2.0
 
 JOIN_S = 10.0
@@ -97,9 +100,18 @@ class ColdStart:
         self._access = NodeAccess(host, self._nodes.here)
         if not is_dry_run:
             run_space.try_to_make_writable(host, report, timeout=QUERY_TIMEOUT_S)
-        if lock.is_held(host):
-            raise UserError("a drill or an update runs on this node (wait for its end)")
+        self._refuse_drill_or_update()
         self._refuse_shutdown()
+
+    def _refuse_drill_or_update(self) -> None:
+        """Wait for kvmha-lost-drill, though: it has their lock again and again, while it asks nodes that are off."""
+        host = self._host
+        for _ in host.poll(REVERT_WAIT_S, lock.RETRY_S):
+            if not lock.is_held(host):
+                return
+            if lock.is_holder_command(host, lock.read_holder(host)):
+                break
+        raise UserError("a drill or an update runs on this node (wait for its end)")
 
     def start_all(self) -> StartResult:
         """Switch the missing nodes on, start their cluster services, and wait for the guests."""
