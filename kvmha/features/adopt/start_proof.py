@@ -10,7 +10,7 @@ import functools
 from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
-from kvmha.host import CommandError
+from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes import relayed_messages
 from kvmha.nodes.parallel import run_parallel
 from kvmha.ocf.agent import OcfError
@@ -95,7 +95,14 @@ class StartProof:
         variables = [f"OCF_RESKEY_{name}={value}" for name, value in values.items()]
         variables += ["OCF_CHECK_LEVEL=20", f"OCF_RESOURCE_INSTANCE={swap.resource}"]
         agent = f"{AGENT_FOLDER}/{swap.new_agent.rpartition(':')[2]}"
-        done = self._access.run(node, "env", *variables, agent, "validate-all", given=xml, timeout=TIMEOUT_S, ok=None)
+        try:
+            done = self._access.run(
+                node, "env", *variables, agent, "validate-all", given=xml, timeout=TIMEOUT_S, ok=None
+            )
+        except CommandMissing as error:
+            # This node has no ssh.
+            self._silent[node] = str(error)
+            return self._query_libvirt(swap, xml, node)
         last_line = done.err.strip().rpartition("\n")[2]
         if done.rc == ssh.UNREACHED:
             self._silent[node] = last_line
