@@ -10,6 +10,7 @@ import contextlib
 import re
 from typing import TYPE_CHECKING
 
+from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.policy.claims import READ
 from kvmha.policy.formats import format_size
@@ -120,6 +121,8 @@ def list_left(found: Iterable[UnfinishedWork], held: Iterable[Claim]) -> tuple[U
 
 def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
     notes = kept_stopped.read_stop_notes(live.root)
+    # The resources of a disk are stopped in the same way before they are removed.
+    notes = {name: note for name, note in notes.items() if _is_guest(live, name)}
     switched = read_absences(live) if notes else {}
     for guest, note in notes.items():
         if note.startswith(kept_stopped.SITE):
@@ -158,6 +161,11 @@ def _read_stops(live: Document) -> Iterator[UnfinishedWork]:
                 remedy="restore them first: " + _advise_restore(live, guest),
                 disks=tuple(note.split(",")),
             )
+
+
+def _is_guest(live: Document, name: str) -> bool:
+    resource = live.records.resource(name)
+    return resource is not None and live.records.effective(resource).agent in GUEST_AGENTS
 
 
 def _advise_restore(live: Document, guest: str) -> str:
