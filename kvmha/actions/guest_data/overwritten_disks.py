@@ -16,12 +16,12 @@ from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.guest_data import stopped_disks
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
 from kvmha.actions.pools import held_disks
+from kvmha.actions.pools.folder_storage import AFTER_A_DEATH
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import stopped_resources
-from kvmha.policy.timing.operations import NFS_LEASE_S
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
@@ -42,8 +42,6 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
 
 LIBVIRT_TIMEOUT_S = 15.0
-
-AFTER_A_DEATH = f"if a node has just died, NFS keeps its lock for about {NFS_LEASE_S} s: try again then"
 
 
 class GuestDisk(Record):

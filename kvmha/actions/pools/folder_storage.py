@@ -15,11 +15,12 @@ from kvmha.actions.pools.storage import PoolStorage
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.pools import MAKING, PoolUse
+from kvmha.policy.timing.operations import NFS_LEASE_S
 from kvmha.remedy import about
 from kvmha.storage import guest_user
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.linux import mountinfo
-from kvmha.tools.qemu import qemu_img, qemu_io
+from kvmha.tools.qemu import qemu_img, qemu_io, qemu_nbd
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -28,6 +29,8 @@ if TYPE_CHECKING:
     from kvmha.host import Completed
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.pacemaker.cib import Cib
+
+AFTER_A_DEATH = f"if a node has just died, NFS keeps its lock for about {NFS_LEASE_S} s: try again then"
 
 FORMAT = "qcow2"
 
@@ -98,7 +101,8 @@ class FolderStorage(PoolStorage):
             try:
                 self._run(disk.place, *qemu_io.try_lock_argv(disk.source))
             except CommandFailed as error:
-                raise UserError(about(disk.source, f"may be in use: {error} (it was not deleted)")) from None
+                problem = about(disk.source, f"may be in use: {error} (it was not deleted)")
+                raise UserError(problem, AFTER_A_DEATH if qemu_nbd.LOCKED in str(error) else "") from None
             self._run(disk.place, "rm", "-f", "--", disk.source, timeout=WORK_TIMEOUT_S)
 
     def make_element(self, disk: PoolDisk) -> ElementTree.Element:
