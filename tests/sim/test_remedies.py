@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from kvmha.errors import UserError
+from kvmha.nodes import lock
 from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.policy.stopped_resources import AFTER_DELAY
 from kvmha.remedy import advise
 from tests.sim import clusters, faults, invariants, pair, remedies, stories
 from tests.sim.guests import END, REWIND
 from tests.sim.refusals import assert_run_refused, kill_before
+from tests.sim.verbs.guests import edited_by_virsh
+from tests.sim.verbs.sites import switched
 from tests.sim.violation import Violation
 
 WRONG = {
@@ -123,3 +129,43 @@ def test_a_start_without_the_others_names_the_standby_of_the_last_host():
     world.settle()
     remedies.type_first(world, "n3", "nodes")
     assert invariants.find_places(world) == {"web1": "n3", "db1": "n3"}
+
+
+def test_a_start_without_the_others_waits_for_the_revert_of_a_lost_drill():
+    world = clusters.three_nodes()
+    node = world.nodes["n3"]
+
+    def try_to_revert(_process):
+        with lock.try_to_hold(node.host):
+            world.sleep(60)
+
+    faults.inject(world, faults.QUORUM, node)
+    world.settle()
+    node.spawn(["kvmha", "drill", "at-node", "guard"], play=try_to_revert)
+    world.sleep(1)
+    remedies.type_first(world, "n3", "nodes")
+    assert invariants.find_places(world) == {"web1": "n3", "db1": "n3"}
+
+
+def list_remedies(world, node, name):
+    points = json.loads(world.kvmha(node, "status --json").out)["points"]
+    return [remedy for point in points if point["name"] == name for remedy in remedies.parse_remedies(point)]
+
+
+def test_without_quorum_an_edit_by_virsh_is_not_to_be_taken_yet():
+    world = edited_by_virsh()
+    node = world.nodes["n2"]
+    faults.inject(world, faults.CUT, node)
+    world.sleep(60)
+    take, _drop = list_remedies(world, "n2", "guests here")
+    assert (take.command, take.condition) == ("kvmha guest take db1", AFTER_DELAY)
+
+
+def test_without_quorum_a_way_back_is_not_to_go_on_yet():
+    world = switched()
+    world.guests.allow("web1", END)
+    kill_before(world, "site back web1", "cibadmin --patch", "libvirt on b1: suspend", node="b1")
+    faults.inject(world, faults.CUT, world.nodes["b1"])
+    world.sleep(60)
+    conditions = {remedy.command: remedy.condition for remedy in list_remedies(world, "b2", "site")}
+    assert conditions == {"kvmha site status": "", "kvmha site back web1": AFTER_DELAY}

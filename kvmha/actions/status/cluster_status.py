@@ -45,7 +45,7 @@ from kvmha.policy.pools import MAKING
 from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
 from kvmha.policy.protection.guests import as_watched
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_order, node_status, own_properties, pool_disks
@@ -67,6 +67,8 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 LIVE_CLUSTER = ClusterFiles()
+
+OWN_DEFINITIONS = "guests here"
 
 WATCH_INTERVAL_S = 5.0
 """Seconds between two updates of a watched status: each one queries the cluster and the scheduler once."""
@@ -151,7 +153,19 @@ def gather_status(
             condition = command_status.find_condition(snapshot, status)
             status = status.with_more(*command_status.gather_points(host, source.document, live.claims, condition))
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
+    if stopped_resources.is_start_delayed(snapshot):
+        status = status.replace(points=tuple(map(_postpone_changes, status.points)))
     return snapshot, status
+
+
+def _postpone_changes(point: ProtectionPoint) -> ProtectionPoint:
+    """Say that a point's commands have to wait, if a cluster without a majority refuses them."""
+    if point.name == OWN_DEFINITIONS:
+        return point.replace(remedy=with_condition(stopped_resources.AFTER_DELAY, point.remedy))
+    if point.name == "site" and remedies_of(point.said):
+        postponed = remedies_of(with_condition(stopped_resources.AFTER_DELAY, point.said))
+        return point.replace(said=Advice(f"{point.said}; first all nodes have to be back or fenced", postponed))
+    return point
 
 
 def _list_losses(host: Host, snapshot: ClusterSnapshot, source: Source, seen: ClusterStatus) -> tuple[NodeLoss, ...]:
@@ -415,4 +429,4 @@ def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[
     name, domain = next(iter(left.items()))
     drop = advise(("virsh", "undefine", "--keep-nvram", "--keep-tpm", domain), "drops it")
     remedy = advise(f"kvmha guest take {name}", "keeps it") + "; " + drop
-    return (ProtectionPoint(name="guests here", level=REDUCED, said=message, remedy=remedy, guests=tuple(left)),)
+    return (ProtectionPoint(name=OWN_DEFINITIONS, level=REDUCED, said=message, remedy=remedy, guests=tuple(left)),)
