@@ -122,8 +122,12 @@ def check_disks(world):
 
 
 def _without_exclusions(text):
-    """Return a configuration without its version, and without the constraints that DRBD's handler writes by itself."""
-    return re.sub(r'(?s)\s*<rsc_location id="drbd-fence-.*?</rsc_location>', "", text.partition("\n")[2])
+    """Return a configuration without its version, and without what is written with no command.
+
+    That is the constraints of DRBD's handler, and where kvmha-watch has seen a guest's disks after a failover.
+    """
+    text = re.sub(r'\s*<nvpair id="kvmha-places-[^>]*>', "", text.partition("\n")[2])
+    return re.sub(r'(?s)\s*<rsc_location id="drbd-fence-.*?</rsc_location>', "", text)
 
 
 def describe_state(world):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from kvmha.features.reconcile import blocked_monitors
 from kvmha.ocf import state_file
+from kvmha.policy.guest_state import SHUT_DOWN_FILE
 from kvmha.tools.pacemaker import crm_mon
 from tests.sim import invariants
 from tests.sim.guests import STOP
@@ -28,6 +29,9 @@ def is_left_to_a_person(world, guest, status):
     is_told_to_stop = not guest.should_run or world.guests.is_allowed(guest.uuid, STOP)
     # Its disks are half replaced by an interrupted command, or the other site has taken it.
     has_doubtful_data = guest.is_kept_stopped
+    # A killed switch of sites has shut it down, and was about to keep it stopped.
+    note = state_file.path(SHUT_DOWN_FILE, guest.name)
+    has_doubtful_data |= any(node.is_up and node.host.exists(note) for node in world.nodes.values())
     is_in_maintenance = not status.is_managed and not status.is_failed
     is_paused_by_hand = guest.name in world.part(Countdown).paused
     return is_told_to_stop or has_doubtful_data or is_in_maintenance or is_paused_by_hand

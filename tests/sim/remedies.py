@@ -187,9 +187,10 @@ def type_remedy(world, remedy, printed_on):
         # Bystanders judges whether this host may be fenced.
         raise HiddenFaultError("the fencing after a split")
     without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
-    if done.rc and any(f"connect to host {name} " in done.err for name in without_uplink):
+    unreached = world.nodes if world.nodes[node].is_cut_off else without_uplink
+    if done.rc and any(f"connect to host {name} " in done.err for name in unreached):
         raise HiddenFaultError("a host that ssh does not reach")
-    if done.rc == REFUSED and "has just died" in done.err and not all(each.is_up for each in world.nodes.values()):
+    if done.rc and "has just died" in done.err and not all(_is_in_cluster(each) for each in world.nodes.values()):
         raise HiddenFaultError("a lock that NFS keeps for a dead node")
     if done.rc == 1 and "--without" in remedy.words and world.nodes[node].unmounted:
         raise HiddenFaultError("a share that is not mounted")
@@ -205,6 +206,10 @@ def type_remedy(world, remedy, printed_on):
     if done.rc == REFUSED or (done.rc and not _only_shows(remedy)):
         raise Violation(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
     return done
+
+
+def _is_in_cluster(node):
+    return node.is_up and node.part(Pacemaker).is_running and node.part(Pacemaker).has_joined
 
 
 def _has_current_replicas(node):
@@ -258,13 +263,17 @@ class Operator:
                 return
             elif pauses:
                 self.world.sleep(pauses.pop(0))
-            elif any(remedy not in self.typed for point in amiss for remedy in _list_steps(point)):
+            elif any(map(self._needs_a_person, amiss)):
                 counts["left to a person"] += 1
                 return
             else:
                 lines = (f"{point['name']}: {point['said']} ({point['remedy'] or 'no remedy'})" for point in amiss)
                 raise Violation(INVARIANT, f"status on {node} is not well after its remedies: {' | '.join(lines)}")
         raise Violation(INVARIANT, f"status on {node} has more than {MOST_COMMANDS} remedies")
+
+    def _needs_a_person(self, point):
+        """Tell whether a point has a step that was not typed, or a monitor's question whether to keep an edit."""
+        return any(remedy not in self.typed for remedy in _list_steps(point)) or "edited by virsh" in point["said"]
 
     def _promises_change(self, remedy):
         return remedy in self.typed and not remedy.condition and not _only_shows(remedy)
@@ -318,4 +327,9 @@ class Operator:
         if "--power-cycle" in remedy.words or "self-fencing" in remedy.words:
             # The operator confirms by its name that this host loses its power.
             invariants.excuse(self.world, self.world.nodes[remedy.words[remedy.words.index("--node") + 1]])
-        type_remedy(self.world, remedy, printed_on)
+        done = type_remedy(self.world, remedy, printed_on)
+        if remedy.words[1:] == ("update", "status") and self.is_whole:
+            # Only the update knows how it goes on.
+            for further in remedies_of(done.out)[:1]:
+                if further not in self.typed and self.can_type(further):
+                    self.type(further, remedy.node or printed_on)

@@ -6,12 +6,13 @@ import pytest
 
 from kvmha.actions.backup_store import stored_pieces
 from kvmha.actions.backup_store.catalog import NOT_WHOLE, UNCONFIRMED
+from kvmha.features.restore import restore_folder
 from kvmha.policy import backup_records
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, invariants
 from tests.sim.guest_stories import edit_cib, virsh
 from tests.sim.guests import DROP, REWIND, STOP
-from tests.sim.moments import held
+from tests.sim.moments import held, held_at_call
 from tests.sim.refusals import (
     assert_refused,
     assert_run_refused,
@@ -140,7 +141,7 @@ def test_a_restore_to_files_does_not_fill_the_storage_of_guests():
 def test_a_restore_to_files_leaves_a_folder_alone_that_was_made_meanwhile():
     world = with_backup()
     files = world.nodes["n1"].files
-    with held(world, "backup restore web1 --as /root/files", "restic.* ls ") as restore:
+    with held_at_call(world, "backup restore web1 --as /root/files", restore_folder, "_write_folder") as restore:
         files.put("/root/files/vda.img", "mine")
     assert "exists already" in restore.done.err
     assert files.read("/root/files/vda.img") == b"mine"

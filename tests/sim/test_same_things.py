@@ -295,13 +295,13 @@ def test_a_secret_with_another_value_is_named_and_nothing_of_its_value_is_told(m
 def test_the_remedy_for_a_file_that_n2_lacks_is_a_button_only_on_n2():
     world = clusters.empty_nodes(2)
     for node in world.nodes.values():
-        node.files.put("/var/lib/tools.iso", "iso")
+        node.files.put("/var/lib/tools.img", "tools")
     drive = (
-        "<disk type='file' device='cdrom'><driver name='qemu' type='raw'/><source file='/var/lib/tools.iso'/>"
-        "<target dev='sda' bus='sata'/><readonly/></disk>"
+        "<disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='/var/lib/tools.img'/>"
+        "<target dev='vdz' bus='virtio'/><readonly/></disk>"
     )
     clusters.add_guest(world, "n1", "web1", "raw", fields="prefers=n1", devices=drive)
-    world.nodes["n2"].files.remove("/var/lib/tools.iso")
+    world.nodes["n2"].files.remove("/var/lib/tools.img")
     world.kvmha("n2", "cluster watch", rc=0)
     world.settle()
     for node, expected in (("n1", []), ("n2", [["cluster", "facts", "--publish"]])):
