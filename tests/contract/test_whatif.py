@@ -179,7 +179,7 @@ def test_a_guest_that_takes_the_reserve_is_refused_though_pacemaker_would_start_
     assert (code, fates(answer)["new-guest"]["how"], answer["alarming"]) == (1, "starts", True)
     said = [each["said"] for each in answer["phases"][0]["cautions"] if each["code"] == "n-plus-one"]
     assert said
-    assert all("no longer fit after a loss" in each for each in said)
+    assert all("fit after a loss" in each for each in said)
     assert "n-plus-one" not in codes(ask("add-guest 8GiB")[1])
 
 

@@ -71,7 +71,7 @@ def judge_admission(before: PlacementCluster, after: PlacementCluster) -> Admiss
     lacked = {plan.lost for plan in losses_before.plans} - held_plans
     repaired = [plan.lost for plan in losses_after.plans if plan.holds and plan.lost in lacked]
     destroyed = _newly_stranded(before, after, losses_before, losses_after)
-    reasons = [_stranded_reason(lost, stranded) for lost, stranded in destroyed]
+    reasons = [_stranded_reason(before, lost, stranded) for lost, stranded in destroyed]
     is_better = count_stranded(losses_after) < count_stranded(losses_before)
     # What nobody knows is said, and forbids nothing: no plan that holds can rest on it.
     is_refused = any(reason.code != MEMORY_UNKNOWN for reason in placed) or (bool(destroyed) and not is_better)
@@ -90,7 +90,7 @@ def _server_room_reasons(before: PlacementCluster, after: PlacementCluster) -> l
         return []
     rooms = {hosts: room for room, hosts in after.server_rooms.items()}
     destroyed = _newly_stranded(before, after, was, becomes)
-    return [_stranded_reason(lost, stranded, rooms[lost]) for lost, stranded in destroyed]
+    return [_stranded_reason(before, lost, stranded, rooms[lost]) for lost, stranded in destroyed]
 
 
 def count_stranded(loss_plans: NPlusOne) -> int:
@@ -135,17 +135,23 @@ def _is_last_host(cluster: PlacementCluster, name: str, lost: tuple[str, ...]) -
     return bool(allowed) and not any(host.is_available for host in allowed)
 
 
-def _stranded_reason(lost: tuple[str, ...], stranded: StrandedGuest, server_room: str = "") -> PlacementReason:
+def _stranded_reason(
+    before: PlacementCluster, lost: tuple[str, ...], stranded: StrandedGuest, server_room: str = ""
+) -> PlacementReason:
     what = f"server room {server_room}" if server_room else " and ".join(lost)
     guest = stranded.guest
     short = stranded.short_mib
     lacks = "" if short is None else f" (short of {format_mib(short)})"
+    if any(member.name == guest and member.node for member in before.guests):
+        said = f"would no longer fit after a loss of {what}{lacks}; without this change the guest fits"
+    else:
+        said = f"would not fit after a loss of {what}{lacks}; the guests that run now do fit"
     return PlacementReason(
         code=N_PLUS_ONE,
         subject=guest,
         place=lost[0],
         numbers={} if short is None else {"short": short},
-        said=about(guest, f"would no longer fit after a loss of {what}{lacks}; without this change the guest fits"),
+        said=about(guest, said),
     )
 
 

@@ -81,7 +81,7 @@ def test_a_new_guest_that_takes_the_reserve_is_refused(judged):
     objections, (entry,) = judged(
         snapshot(*HALF_FULL), snapshot(*HALF_FULL, guest("web3", memory=4 * MIB_PER_GIB)), is_overridden=True
     )
-    assert "no longer fit after a loss of" in objections[0]
+    assert "fit after a loss of" in objections[0]
     assert entry.overridden
 
 

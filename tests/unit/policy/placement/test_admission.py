@@ -29,7 +29,15 @@ def test_a_guest_that_fits_and_takes_the_reserve_is_refused():
     answer = judge_admission(there, with_guest(there, "c", 4, "n1"))
     assert not answer.is_admitted
     assert set(codes(answer)) == {"n-plus-one"}
-    assert "no longer fit after a loss of" in answer.said
+    assert "fit after a loss of" in answer.said
+
+
+def test_only_a_guest_that_runs_is_said_to_fit_no_longer():
+    there = cluster({"n1": 8, "n2": 8}, {"a": ("n2", 6)})
+    assert [reason.said for reason in judge_admission(there, with_guest(there, "c", 4, "n1")).reasons] == [
+        "c: would not fit after a loss of n1 (short of 2 MiB); the guests that run now do fit",
+        "a: would no longer fit after a loss of n2 (short of 2 MiB); without this change the guest fits",
+    ]
 
 
 def test_a_guest_that_leaves_the_reserve_is_admitted():
