@@ -172,6 +172,7 @@ def type_remedy(world, remedy, printed_on):
         raise Violation(INVARIANT, f"{line}: {node} is off")
     world.note(line)
     is_split = any(each.is_up and each.is_cut_off for each in world.nodes.values())
+    is_rebooting = bool(world.nodes[node].part(Systemd).ending)
     process = world.start(node, *remedy.words)
     process.has_terminal = True
     done = world.finish(process)
@@ -186,6 +187,8 @@ def type_remedy(world, remedy, printed_on):
     if done.rc < 0 and is_split and not world.nodes[node].is_up:
         # Bystanders judges whether this host may be fenced.
         raise HiddenFaultError("the fencing after a split")
+    if done.rc and is_rebooting and not _is_in_cluster(world.nodes[node]):
+        raise HiddenFaultError("the reboot of its own host")
     without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
     unreached = world.nodes if world.nodes[node].is_cut_off else without_uplink
     if done.rc and any(f"connect to host {name} " in done.err for name in unreached):

@@ -6,19 +6,19 @@ import signal
 
 import pytest
 
-from tests.sim import driver
+from tests.sim import driver, found_seeds
 from tests.sim.plugin import judge
 from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
 from tests.sim.walk import PairWalk, Walk
 
-MORE_SEEDS = (*range(9, 21), 237710442, 315821219, 959919203)
+MORE_SEEDS = (*range(9, 21), *found_seeds.ON_NFS)
 
 SEEDS = [*range(1, 9), *(pytest.param(seed, marks=pytest.mark.slow(rare="more walks on NFS")) for seed in MORE_SEEDS)]
 
 PAIR_SEEDS = [
     pytest.param(seed, marks=pytest.mark.slow(rare="long walks on the pair"))
-    for seed in (*range(1, 5), 112116750, 959919191, 959919200)
+    for seed in (*range(1, 5), *found_seeds.ON_THE_PAIR)
 ]
 
 FIRST_MOVES = (5, 6, 7, 12, 21, 27, 29, 36, 37)
@@ -29,21 +29,9 @@ QUICK_SITE_SEEDS = (1, 3)
 
 RARE = pytest.mark.slow(rare="more walks on two sites")
 
-FOUND_BY_SOAK = (
-    22684711,
-    237710434,
-    237710441,
-    439748822,
-    439748855,
-    623611385,
-    623611458,
-    687507375,
-    807623916,
-    905041254,
-)
-
 SITE_SEEDS = [
-    pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE) for seed in (*range(1, 20), *FOUND_BY_SOAK)
+    pytest.param(seed, marks=() if seed in QUICK_SITE_SEEDS else RARE)
+    for seed in (*range(1, 20), *found_seeds.ON_TWO_SITES)
 ]
 
 
