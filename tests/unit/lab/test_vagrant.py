@@ -232,14 +232,12 @@ def test_a_machine_that_still_says_something_is_waited_for(broken, monkeypatch):
     assert broken("while sleep 0.1; do echo $$; done").startswith("vagrant up failed: not finished after 0.5 s (log: ")
 
 
-def test_a_machine_that_has_ended_is_not_waited_for(broken, monkeypatch, tmp_path):
+def test_a_machine_that_has_ended_is_not_waited_for(broken, monkeypatch):
     monkeypatch.setattr(vagrant, "CHECK_INTERVAL_S", 0.1)
     monkeypatch.setattr(vagrant, "ENDED_TIMEOUT_S", 0.5)
-    running = tmp_path / "n2-runs"
-    monkeypatch.setattr(
-        vagrant, "find_process", lambda _host, node: 7 if node.name == "n2" and running.exists() else None
-    )
-    said = broken(f"touch {running}; sleep 1; rm {running}; while sleep 0.1; do echo waiting for n2; done")
+    found_once = {"n2": 7}
+    monkeypatch.setattr(vagrant, "find_process", lambda _host, node: found_once.pop(node.name, None))
+    said = broken("while sleep 0.1; do echo waiting for n2; done")
     assert said.startswith(
         "vagrant up failed: the virtual machine of n2 has ended, perhaps killed for lack of memory (log: "
     )
