@@ -52,11 +52,12 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         fence_proof.try_here(access, facts, paths, count=count, report=_print_progress)
         if not args.here:
             not_asked = fence_proof.try_on_other_nodes(access, facts, args.node, count=count, report=_print_progress)
-        facts = fence_proof.gather_facts(host)
+        # Results are recorded by now, so a cluster that does not answer is a failure and no refusal.
+        facts = fence_trials.gather_facts(host)
     has_passed = True
     if cycle is not None:
         has_passed, extra["power_cycle"] = _cycle_power(args, cycle)
-        facts = fence_proof.gather_facts(host)
+        facts = fence_trials.gather_facts(host)
     now = host.wall_clock()
     judged = fencing_proof.judge_paths(paths, fence_trials.recorded_trials(facts), now=now)
     targets = dict.fromkeys(path.target for path in paths)

@@ -9,7 +9,7 @@ import signal
 import pytest
 
 from kvmha.policy import level_tests
-from tests.sim import clusters, invariants, mains
+from tests.sim import clusters, faults, invariants, mains
 from tests.sim.guests import END
 from tests.sim.test_host_files import with_sbd
 from tests.sim.tools.fencing_levels import EmptyOutlet
@@ -135,6 +135,35 @@ def test_an_earlier_version_finds_the_power_cycle_and_its_own_counts_for_that_le
     answer = json.loads(world.kvmha("n1", "fence prove --node n2 --json", rc=0).out)
     assert [(path["device"], path["node"]) for path in answer["paths"] if path["cycled_at"]] == [("fence-n2", "n1")]
     assert [level["state"] for level in answer["levels"]] == ["proven", "untested"]
+
+
+@pytest.mark.parametrize("line", ["fence prove --node n2", CYCLE])
+def test_a_cib_that_fails_after_the_proof_is_not_called_a_refusal(line):
+    """Exit code 2 says that nothing was done."""
+    world = with_strip()
+    command = world.start("n1", "kvmha", *line.split())
+    steps = []
+
+    def count(process, name):
+        if process.origin is command and name == "cibadmin --query":
+            steps.append(name)
+
+    world.on_step = count
+    assert world.finish(command).rc == 0
+
+    world = with_strip()
+    command = world.start("n1", "kvmha", *line.split())
+
+    def fail_the_last(process, name):
+        if process.origin is command and name == "cibadmin --query":
+            steps.pop()
+            return not steps and faults.inject(world, faults.ERROR, command.node, command)
+        return False
+
+    world.on_step = fail_the_last
+    done = world.finish(command)
+    assert (done.rc, steps) == (1, []), done.err
+    assert "Input/output error" in done.err
 
 
 @clusters.stored
