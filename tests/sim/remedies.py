@@ -92,7 +92,11 @@ def may_be_amiss(world):
     if not recovery.is_whole(world) or invariants.find_leftovers(world):
         return True
     cibs = [partition.cib for partition in invariants.find_partitions(world)]
-    return any(each.root.xpath(FAILURES) or unfinished.find(cib.load(each.text_on_disk)) for each in cibs)
+    return has_failures(world) or any(unfinished.find(cib.load(each.text_on_disk)) for each in cibs)
+
+
+def has_failures(world):
+    return _has_element(world, FAILURES)
 
 
 def is_well(world, node):

@@ -6,7 +6,7 @@ import json
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import PASSED
-from tests.sim import clusters
+from tests.sim import clusters, remedies
 from tests.sim.driver import Case
 from tests.sim.guests import END
 from tests.sim.tools import timers
@@ -45,6 +45,9 @@ def make_case(words, **fields):
 
     def again(world, _done):
         check_reverted(world)
+        if "qemu-killed" in line and remedies.has_failures(world):
+            # The drill has died before the cluster noticed the guest's end, or where its cleanup reached nobody.
+            remedies.Operator(world, is_whole=True).follow_status("n1")
         return world.kvmha("n1", line)
 
     return Case(line, has_passed, with_backup, again=again, **fields)
