@@ -266,17 +266,20 @@ class ColdStart:
         with contextlib.suppress(CommandError):
             systemctl.queue_start(self._access.host_of(node), *units, timeout=QUERY_TIMEOUT_S)
 
-    def _is_answering(self, node: str) -> bool:
-        """Tell whether a node answers ssh, if only with a refusal."""
+    def _find_sign_of_life(self, node: str) -> str:
+        """Return why ssh does not find a node silent; empty if it does."""
         try:
             done = self._access.run(node, "true", timeout=QUERY_TIMEOUT_S, ok=None)
         except CommandError:
-            return False
-        return done.rc != ssh.UNREACHED or ssh.judge_unreached(done.err) == ssh.REFUSES
+            return ""
+        if done.rc != ssh.UNREACHED:
+            return "it answers ssh"
+        # Its words also tell a refusal by the node from a fault of ssh on this one.
+        return str(CommandFailed(done)) if ssh.judge_unreached(done.err) == ssh.REFUSES else ""
 
     def _bring_up(self, node: str) -> bool:
         """Switch a node on if it is off; tell whether it can be expected to join."""
-        if self._is_answering(node):
+        if self._find_sign_of_life(node):
             self._report(f"{node}: is up; {'would start' if self._is_dry_run else 'starting'} its cluster services")
             return True
         try:
@@ -299,9 +302,9 @@ class ColdStart:
             raise UserError(error)
 
     def _refuse_running(self, node: str) -> None:
-        if self._is_answering(node):
+        if sign := self._find_sign_of_life(node):
             raise UserError(
-                about(node, "answers ssh, so it is not dead and may run guests"),
+                about(node, f"may be alive and run guests: {sign}"),
                 "run " + advise("kvmha cluster start") + " to let it join",
                 "if that fails, repair the network or power it off",
             )

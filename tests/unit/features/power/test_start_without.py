@@ -89,10 +89,13 @@ def test_the_second_level_answers_for_a_controller_without_mains(host):
     assert "n3: is off, according to its fence device" in start_without_n3(host, is_dry_run=True)
 
 
-@pytest.mark.parametrize("said", [(0, "", ""), (255, "", "root@n3: Permission denied (publickey).")])
-def test_a_node_that_answers_is_not_switched_off(host, said):
-    host.commands[ssh.argv("n3", "true")] = said
-    with pytest.raises(UserError, match="n3: answers ssh"):
+@pytest.mark.parametrize(
+    ("code", "said"),
+    [(0, ""), (255, "root@n3: Permission denied"), (255, "Bad owner or permissions on /root/.ssh/config")],
+)
+def test_a_node_that_answers_is_not_switched_off(host, code, said):
+    host.commands[ssh.argv("n3", "true")] = (code, "", said)
+    with pytest.raises(UserError, match=f"n3: may be alive and run guests: .*{said or 'it answers ssh'}"):
         start_without_n3(host)
 
 
