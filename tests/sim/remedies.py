@@ -194,9 +194,12 @@ def type_remedy(world, remedy, printed_on):
     if done.rc and is_rebooting and not _is_in_cluster(world.nodes[node]):
         raise HiddenFaultError("the reboot of its own host")
     without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
-    unreached = world.nodes if world.nodes[node].is_cut_off else without_uplink
+    unreached = world.nodes if world.nodes[node].is_cut_off else [*without_uplink, *_list_behind_cut_line(world, node)]
     if done.rc and any(f"connect to host {name} " in done.err for name in unreached):
         raise HiddenFaultError("a host that ssh does not reach")
+    is_any_broken = any(each.is_broken for each in world.nodes.values())
+    if done.rc == 1 and remedy.words == ("kvmha", "cluster", "start") and is_any_broken:
+        raise HiddenFaultError("a host that nothing can switch on")
     if done.rc and "has just died" in done.err and not all(_is_in_cluster(each) for each in world.nodes.values()):
         raise HiddenFaultError("a lock that NFS keeps for a dead node")
     if done.rc == 1 and "--without" in remedy.words and world.nodes[node].unmounted:
@@ -213,6 +216,11 @@ def type_remedy(world, remedy, printed_on):
     if done.rc == REFUSED or (done.rc and not _only_shows(remedy)):
         raise Violation(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
     return done
+
+
+def _list_behind_cut_line(world, node):
+    site = world.nodes[node].site
+    return [name for name, each in world.nodes.items() if world.is_line_cut and each.site != site]
 
 
 def _is_in_cluster(node):
