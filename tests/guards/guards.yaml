@@ -1969,7 +1969,7 @@ cold-start-accepts-loss:
 cold-start-node-answers:
   harm: cluster start --without declares a node dead that may run guests
   file: features/power/cold_start.py
-  text: "if self._is_answering(node):\n            raise"
+  text: "if sign := self._find_sign_of_life(node):\n            raise"
   instead: "if False:\n            raise"
   tests:
     - unit/features/power/test_start_without.py::test_a_node_that_answers_is_not_switched_off
