@@ -19,6 +19,7 @@ from tests.sim import invariants, recovery
 from tests.sim.forks import call_in_fork
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.programs import NotPlayed
+from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.drbd import Drbd
 from tests.sim.tools.drbd_replica import UP_TO_DATE
 from tests.sim.tools.firewall import Firewall
@@ -177,6 +178,7 @@ def type_remedy(world, remedy, printed_on):
     world.note(line)
     is_split = any(each.is_up and each.is_cut_off for each in world.nodes.values())
     is_rebooting = bool(world.nodes[node].part(Systemd).ending)
+    has_dead_member = any(not world.nodes[name].is_up for name in world.nodes[node].part(Corosync).members)
     process = world.start(node, *remedy.words)
     process.has_terminal = True
     done = world.finish(process)
@@ -193,6 +195,8 @@ def type_remedy(world, remedy, printed_on):
         raise HiddenFaultError("the fencing after a split")
     if done.rc and is_rebooting and not _is_in_cluster(world.nodes[node]):
         raise HiddenFaultError("the reboot of its own host")
+    if done.rc == 1 and has_dead_member and "has lost contact with a node" in done.err:
+        raise HiddenFaultError("a death that corosync had not noticed yet")
     without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
     unreached = world.nodes if world.nodes[node].is_cut_off else [*without_uplink, *_list_behind_cut_line(world, node)]
     if done.rc and any(f"connect to host {name} " in done.err for name in unreached):
