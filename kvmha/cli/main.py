@@ -99,6 +99,9 @@ COMPLETE = "--complete"
 ASK = "--ask"
 """What stands before the words of somebody who may only watch."""
 
+IMAGE_LOCKED = '"write" lock'
+"""What QEMU and its tools say of an image that another process has open. libvirt passes on no more than that line."""
+
 TRY_PORTS = "--try-ports"
 """What kvmha cluster setup calls kvmha with on each host, before the ports to try."""
 
@@ -210,7 +213,13 @@ def _report_command_error(error: CommandError) -> int:
     code = BAD_INPUT if isinstance(error, CommandMissing) else FAILED
     if pacemaker_errors.is_no_answer(error):
         return _print_error(str(pacemaker_errors.no_answer_error(error)), code)
-    return _print_error(describe_error(error), code)
+    message = describe_error(error)
+    if IMAGE_LOCKED in message:
+        from kvmha.actions.pools.folder_storage import AFTER_A_DEATH
+
+        if AFTER_A_DEATH not in message:
+            message += f"\n{AFTER_A_DEATH}"
+    return _print_error(message, code)
 
 
 class Parser(argparse.ArgumentParser):

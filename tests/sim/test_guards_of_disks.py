@@ -10,6 +10,7 @@ from tests.sim import clusters, faults, invariants
 from tests.sim.files import Folder
 from tests.sim.guests import DROP, STOP
 from tests.sim.moments import held
+from tests.sim.tools.images import NFS_LEASE_S
 from tests.sim.tools.lvm import Lvm
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs import pair
@@ -47,6 +48,20 @@ def test_a_failover_between_the_new_definition_and_the_pivot_finds_all_writes():
     qemu = find_qemu(world, "db1")
     assert is_in_pool("db1", "vda", "one")(world)
     assert world.guests.find_loss(qemu.uuid, qemu.read_disks()) == ""
+
+
+def test_a_move_that_meets_the_lock_of_a_dead_node_says_how_long_to_wait():
+    world = clusters.three_nodes()
+    with held(world, "disk move db1 vda one", "suspend db1", node="n2"):
+        # QEMU still changes to the copy, so only that has a lock when its node is fenced.
+        world.nodes["n2"].is_broken = True
+        faults.inject(world, faults.CUT, world.nodes["n2"])
+    early = world.kvmha("n1", "disk move db1 vda one", rc=1)
+    assert early.err.endswith("if a node has just died, NFS keeps its lock for about 90 s: try again then\n")
+    assert_runs_on_old_disk(world)
+    world.sleep(NFS_LEASE_S)
+    world.kvmha("n1", "disk move db1 vda one", rc=0)
+    assert is_in_pool("db1", "vda", "one")(world)
 
 
 def test_a_guest_that_has_run_since_its_copy_stays_on_its_disk():

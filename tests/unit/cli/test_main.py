@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import kvmha
+from kvmha.actions.pools.folder_storage import AFTER_A_DEATH
 from kvmha.cli import install_agents
 from kvmha.cli.main import GROUPS, VERBS, WITH_SUBVERBS, Parser, add_verbs, main, make_parser
 from kvmha.cli.offered_verbs import FOR_PROGRAMS, MEANT
@@ -48,6 +49,18 @@ def test_the_help_has_every_verb_once(capsys: pytest.CaptureFixture[str]) -> Non
         ),
         pytest.param(CommandTimeout(("/sbin/pcs",), "did not end"), 1, "pcs did not end", id="command-timeout"),
         pytest.param(CommandError(("virsh",), "exited with 1: no"), 1, "virsh exited with 1: no", id="command-failed"),
+        pytest.param(
+            CommandError(("qemu-img",), 'exited with 1: Failed to get shared "write" lock'),
+            1,
+            f'qemu-img exited with 1: Failed to get shared "write" lock\n{AFTER_A_DEATH}',
+            id="image-locked",
+        ),
+        pytest.param(
+            CommandError(("qemu-io",), f'exited with 1: Failed to get "write" lock ({AFTER_A_DEATH})'),
+            1,
+            f'qemu-io exited with 1: Failed to get "write" lock ({AFTER_A_DEATH})',
+            id="image-locked-and-explained",
+        ),
         pytest.param(
             ModuleNotFoundError("no", name="jinja2.loaders"),
             2,
