@@ -75,9 +75,14 @@ def apply(world, more):
     world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0)
 
 
-def edit_cib(world, edit):
-    """Change the configuration by hand, and wait until the cluster is at rest."""
+def begin_edit(world, edit):
+    """Change the configuration by hand."""
     world.finish(world.nodes["n1"].spawn(["pcs"], play=lambda process: cib.apply_edit(process.node.host, edit) and 0))
+
+
+def edit_cib(world, edit):
+    """Do so, and wait until the cluster is at rest."""
+    begin_edit(world, edit)
     world.settle()
 
 

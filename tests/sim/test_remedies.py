@@ -11,8 +11,9 @@ from kvmha.nodes import lock
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.stopped_resources import AFTER_DELAY
 from kvmha.remedy import advise
-from tests.sim import clusters, faults, invariants, pair, remedies, stories
-from tests.sim.guests import END, REWIND
+from kvmha.tools.pacemaker.cib.editor import find_element, set_value
+from tests.sim import clusters, faults, invariants, pace, pair, remedies, stories
+from tests.sim.guests import END, REWIND, STOP
 from tests.sim.refusals import assert_run_refused, kill_before
 from tests.sim.verbs.guests import edited_by_virsh
 from tests.sim.verbs.sites import switched
@@ -96,6 +97,25 @@ def test_an_interrupted_restore_goes_on_with_its_own_snapshot_once_there_is_quor
     faults.end_all(world)
     remedies.type_first(world, "n1", "unfinished")
     assert "db1" in invariants.find_places(world)
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "condition"),
+    [
+        ("target-role", "Stopped", "once db1 runs or is stopped:"),
+        ("is-managed", "false", "once the cluster manages db1 again:"),
+    ],
+)
+def test_an_interrupted_move_is_advised_for_when_its_guest_can_be_found(name, value, condition):
+    world = pace.slow_down(clusters.three_nodes(), "shutdown_s")
+    world.guests.allow("db1", STOP)
+    kill_before(world, "disk move db1 vda one", "blockCopy")
+    pair.begin_edit(world, lambda root: set_value(root, find_element(root, "db1"), "meta_attributes", name, value))
+    world.sleep(5)
+    world.kvmha("n1", "disk move db1 vda one", rc=2)
+    points = json.loads(world.kvmha("n1", "status --json").out)["points"]
+    (remedy,) = (each for point in points if point["name"] == "unfinished" for each in point["remedies"])
+    assert (remedy["command"], remedy["condition"]) == ("kvmha disk move db1 vda one", condition)
 
 
 def test_an_interrupted_move_goes_on_and_names_the_snapshots_that_stay_behind():

@@ -151,7 +151,8 @@ def gather_status(
         status = status.with_more(*silent)
         if live.claims is not None:
             condition = command_status.find_condition(snapshot, status)
-            status = status.with_more(*command_status.gather_points(host, source.document, live.claims, condition))
+            commands = command_status.gather_points(host, source.document, source.status, live.claims, condition)
+            status = status.with_more(*commands)
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
     if stopped_resources.is_start_delayed(snapshot):
         status = status.replace(points=tuple(map(_postpone_changes, status.points)))

@@ -10,6 +10,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy import stopped_resources, unfinished_work
 from kvmha.policy.claims import describe
 from kvmha.policy.protection import BAD, WELL, ProtectionPoint
+from kvmha.policy.unfinished_work import ADD, GROW, MOVE, REMOVE
 from kvmha.remedy import join, with_condition
 
 if TYPE_CHECKING:
@@ -19,10 +20,14 @@ if TYPE_CHECKING:
     from kvmha.policy.claims import Claim
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.protection import ProtectionStatus
+    from kvmha.policy.unfinished_work import UnfinishedWork
     from kvmha.tools.pacemaker.cib import Document
+    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 NEEDED = ("drbd here", "libvirt", "files")
 """The points whose faults may fail the work on a guest once more."""
+
+ON_A_DISK = (ADD, GROW, MOVE, REMOVE)
 
 
 def query_claims(host: Host) -> Sequence[Claim] | None:
@@ -45,12 +50,29 @@ def find_condition(snapshot: ClusterSnapshot, status: ProtectionStatus) -> str:
     return ""
 
 
-def gather_points(host: Host, live: Document, held: Sequence[Claim], condition: str) -> tuple[ProtectionPoint, ...]:
+def _find_guest_condition(work: UnfinishedWork, cluster: ClusterStatus) -> str:
+    """Return what work on a disk has to wait for: it needs to know where its guest runs."""
+    seen = cluster.resource(work.guest)
+    if seen is None or work.kind not in ON_A_DISK:
+        return ""
+    if not seen.is_managed:
+        return f"once the cluster manages {work.guest} again:"
+    if seen.pending not in ("", "Monitoring") or seen.is_failed or len(seen.nodes) > 1:
+        return f"once {work.guest} runs or is stopped:"
+    return ""
+
+
+def _postpone(work: UnfinishedWork, condition: str) -> UnfinishedWork:
+    return work.replace(remedy=with_condition(condition, work.remedy)) if condition else work
+
+
+def gather_points(
+    host: Host, live: Document, cluster: ClusterStatus, held: Sequence[Claim], condition: str
+) -> tuple[ProtectionPoint, ...]:
     """Return the points ``commands`` and ``unfinished``, if there is anything to say."""
     lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
     left = unfinished.list_left((*unfinished.find(live), *unfinished.read_notes(host)), held)
-    if condition:
-        left = tuple(work.replace(remedy=with_condition(condition, work.remedy)) for work in left)
+    left = tuple(_postpone(work, condition or _find_guest_condition(work, cluster)) for work in left)
     claimed = tuple(guest for claim in held for guest in claim.guests)
     points = (
         ProtectionPoint(name="commands", level=WELL, said="; ".join(lines), guests=claimed),
