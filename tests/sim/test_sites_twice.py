@@ -344,6 +344,19 @@ def test_what_such_a_guest_has_written_before_a_switch_with_lost_counts_in_a_sta
     assert "at lyon, in up to 5 hours, is only kept" in world.kvmha("b1", f"{BACK} --keep home", rc=0).out
 
 
+@RARE
+def test_what_was_set_aside_counts_in_a_stated_loss_if_a_switch_with_lost_has_gone_on_from_it():
+    world = away()
+    write(world, STANDBY)
+    world.skip_time(4.5 * 3600)
+    world.guests.allow(GUEST, END, REWIND)
+    expect(world, "b1", f"{BACK} --keep home")
+    world.cut_line()
+    expect(world, "b1", LOST)
+    world.cut_line(False)
+    assert "at lyon, in up to 5 hours, is only kept" in world.kvmha("b1", f"{BACK} --keep home", rc=0).out
+
+
 # ------------------------------------------------------------------- a lost standby
 
 

@@ -104,7 +104,7 @@ def _check_return(standby: Standby, link: Link, guests: Sequence[HomeGuest], rep
     sizes = {} if keep == HOME else read_sizes(standby, replica)
     link.request(CHECK_RETURN, taken=(name_taken(claimed if keep == STANDBY else replica),), sizes=sizes)
     if keep == HOME or (is_taken_back and not keep):
-        age = format_loss(standby.host.wall_clock() - (replica.switched_at or replica.at))
+        age = format_loss(standby.host.wall_clock() - _find_first_own_write(standby, replica))
         other = "" if keep else f" (to use the data of {standby.name} instead, add --keep {STANDBY})"
         standby.report(
             f"{guest}: goes on from its data at {link.other}; what it has written at {standby.name}, in up to {age}, "
@@ -112,6 +112,17 @@ def _check_return(standby: Standby, link: Link, guests: Sequence[HomeGuest], rep
         )
     elif is_taken_back:
         standby.report(f"{guest}: what it has written at {link.other} meanwhile is only kept in a protected backup")
+
+
+def _find_first_own_write(standby: Standby, replica: Replica) -> float:
+    """Return the time before which a guest's disks here have nothing that its home lacks.
+
+    Until a pull has followed ``--keep home``, they hold what was set aside, and a switch with --lost goes on from that.
+    """
+    backups = catalog.find_backups(open_repository(standby.host, standby.backup), replica.guest)
+    if any(each.id == replica.backup and each.is_aside for each in backups):
+        return replica.at
+    return replica.switched_at or replica.at
 
 
 def read_sizes(standby: Standby, replica: Replica) -> Mapping[str, int]:
@@ -145,7 +156,7 @@ def return_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, kee
         if replica.state == REPLICA:
             return Arrival(guest=guest)
         if replica.stage in GIVEN_UP and _has_run_again(standby, replica):
-            standby.report(f"{guest}: was started at {standby.name} after it was given back; its newer data are used")
+            standby.report(f"{guest}: was started at {standby.name} after it was given back; its return begins anew")
             replica = standby.update(guest, stage=STARTED)
         is_given_up = replica.stage in GIVEN_UP
         if is_given_up:
