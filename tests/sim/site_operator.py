@@ -319,6 +319,10 @@ class Operator:
         self.run_timers("site watch", "backup run --due", "site pull --due", "site watch")
         backups = {site: self.read_backups(site) for site in NODES}
         for uuid, history in self.histories.items():
+            other = sites.OTHER[history.counting]
+            if world.guests.find_sites(uuid) == [other] and history.lost_since == -math.inf:
+                # A command has said which of two copies it gives up, and was killed after it had ordered that.
+                self._let_count(uuid[:8], uuid, other)
             site = history.counting
             name = next((name for name, each in self.name_guests(site).items() if each == uuid), uuid[:8])
             if (found := world.guests.find_sites(uuid)) != [site]:
