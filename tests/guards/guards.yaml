@@ -324,6 +324,14 @@ freed-guest-runs-once:
   tests:
     - sim/test_blocked_guests.py::test_a_guest_stays_blocked_while_a_probe_finds_a_copy
 
+cleared-move-runs-once:
+  harm: a command clears its failed migration although the target keeps a copy, and the cluster restarts the guest
+  file: tools/pacemaker/probes.py
+  text: 'if not is_gone:'
+  instead: 'if False:'
+  tests:
+    - sim/test_blocked_guests.py::test_a_command_leaves_the_block_while_its_target_keeps_half_a_copy
+
 no-refresh-in-shutdown:
   harm: a node that shuts down forgets a guest that it runs, and leaves the cluster without stopping it
   file: tools/pacemaker/crm_resource.py

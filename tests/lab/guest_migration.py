@@ -39,6 +39,19 @@ def census(cluster):
     assert census.double_runs == []
 
 
+# The ports over which the two libvirts speak, and over which QEMU sends the guest.
+ORDERS = "16514"
+MEMORY = "49152-49215"
+
+CUT = """\
+add table inet cut
+add chain inet cut out {{ type filter hook output priority 0; }}
+add chain inet cut in {{ type filter hook input priority 0; }}
+add rule inet cut out tcp dport {{ {ports} }} drop
+add rule inet cut in tcp sport {{ {ports} }} drop
+"""
+
+
 def call(cluster, action, node=NODE, timeout=30, **params):
     meta = (("timeout", timeout * 1000), *MOVE)
     params = {"config": CONFIG, "migration_transport": "tls", **params}

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.lab.guest_migration import when_it_is_handed_over
+from tests.lab.guest_migration import CUT, MEMORY, ORDERS, when_it_is_handed_over
 from tests.lab.node_packages import unpack_packages
 
 GUEST = "web3"
@@ -67,6 +67,29 @@ def test_a_guest_stays_in_standby_too_and_is_freed_when_that_ends(slow):
         slow.run(NODE, "pcs", "node", "unstandby", NODE, timeout=30)
     slow.wait("the cluster is well", slow.is_well, limit=120)
     assert slow.qemu_pids(NODE, GUEST) == before
+
+
+CUT_IN_MIGRATION = """\
+kvmha migrate "$0" "$1" --json &
+until virsh domjobinfo "$0" | grep -q 'Memory processed'; do sleep 0.2; done
+printf %s "$2" | nft -f -
+wait
+"""
+
+
+@pytest.mark.slow(rare="the path is cut during a move, so the target keeps half a copy")
+def test_a_guest_keeps_its_process_while_its_target_keeps_half_a_copy(slow):
+    before = slow.qemu_pids(NODE, GUEST)
+    rules = CUT.format(ports=f"{ORDERS}, {MEMORY}")
+    try:
+        done = slow.run(NODE, "sh", "-c", CUT_IN_MIGRATION, GUEST, TARGET, rules, timeout=240)
+        assert json.loads(done.out)["result"] == "stayed"
+        assert f"{GUEST} stays blocked, as {TARGET} may have a copy" in done.err
+    finally:
+        slow.run(NODE, "nft", "delete", "table", "inet", "cut", ok=None)
+    slow.wait("the cluster is well", slow.is_well, limit=240)
+    slow.wait("the move's constraint has gone", lambda: remains(slow) == [])
+    assert (slow.qemu_pids(NODE, GUEST), slow.qemu_pids(TARGET, GUEST)) == (before, [])
 
 
 SHUT_DOWN_IN_MIGRATION = """\

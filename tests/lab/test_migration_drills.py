@@ -12,7 +12,10 @@ import pytest
 
 from kvmha.tools.network import ss
 from tests.lab.guest_migration import (
+    CUT,
+    MEMORY,
     NODE,
+    ORDERS,
     TARGET,
     begin_move,
     call,
@@ -28,18 +31,6 @@ from tests.lab.root_qemu import set_qemu_as_root
 
 SLOW = {"migration_bandwidth": "15"}
 """MiB/s: the memory of the lab's guest takes some seconds."""
-
-# The ports over which the two libvirts speak, and over which QEMU sends the guest.
-ORDERS = "16514"
-MEMORY = "49152-49215"
-
-CUT = """\
-add table inet cut
-add chain inet cut out {{ type filter hook output priority 0; }}
-add chain inet cut in {{ type filter hook input priority 0; }}
-add rule inet cut out tcp dport {{ {ports} }} drop
-add rule inet cut in tcp sport {{ {ports} }} drop
-"""
 
 CUT_PORTS = """\
 add table inet cut

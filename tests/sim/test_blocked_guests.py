@@ -261,6 +261,26 @@ def test_a_guest_stays_blocked_while_a_probe_finds_a_copy():
     copy.qemu.process.end()
 
 
+@pytest.mark.parametrize("line", ["migrate web1 n2", "drain n1"])
+def test_a_command_leaves_the_block_while_its_target_keeps_half_a_copy(line):
+    world = pace.slow_down(clusters.three_nodes(), "migration_s")
+    world.kvmha("n1", "drain n3", rc=0)
+    before = find_qemu(world)
+    command = world.start("n1", "kvmha", *line.split())
+    assert world.wait_until(lambda: sum(each.name == "web1" for each in invariants.find_qemus(world)) == 2, 60)
+    world.sleep(5)
+    faults.inject(world, faults.UPLINK, world.nodes["n2"])
+    done = world.finish(command)
+    world.sleep(200)
+    assert done.rc == 1
+    assert "web1 stays blocked, as n2 may have a copy" in done.err
+    faults.end_all(world)
+    world.kvmha("n1", "undrain n3", rc=0)
+    world.sleep(60)
+    expect_protection(world)
+    assert find_qemu(world) is before
+
+
 def test_nothing_is_freed_in_maintenance():
     world = block(clusters.three_nodes(), MOVE)
     maintenance = ("crm_attribute", "--name", "maintenance-mode", "--update")

@@ -9,8 +9,6 @@ import functools
 from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
-from kvmha.host import CommandError
-from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, probes
 from kvmha.tools.pacemaker.cib import move_constraint, simulated_events, stay_constraint
 
@@ -83,11 +81,7 @@ class BlockedGuest:
         usable = (node for node in status.nodes if node.is_online and not node.is_guest and not node.is_maintenance)
         for node in (node.name for node in usable if node.name != self._source):
             if probes.probe(self._host, self._name, node) not in probes.ABSENT and not is_gone:
-                problem = with_remedy(
-                    f"{self._name} stays blocked, as {node} may have a copy",
-                    "see " + advise("virsh list", node=node, place=f"on {node}"),
-                )
-                raise CommandError((f"{crm_resource.PROGRAM}:",), problem)
+                raise probes.copy_error(self._name, node)
         crm_resource.refuse_leaving_node(self._host, self._source)
         probes.probe(self._host, self._name, self._source)
         return True

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
-from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker import cib, crm_resource, probes
 from kvmha.tools.pacemaker.cib import move_constraint, node_status
 
 if TYPE_CHECKING:
@@ -58,4 +58,4 @@ def clear(host: Host, name: str, *, timeout: float) -> None:
         crm_resource.refresh(host, name, timeout=timeout)
         return
     nodes = [node.name for node in status.nodes if node.is_online and not node.is_guest]
-    crm_resource.refresh_after_migration(host, name, nodes, runs_on=runs_on, timeout=timeout)
+    probes.refresh_after_migration(host, name, nodes, runs_on=runs_on, timeout=timeout)

@@ -17,7 +17,7 @@ from kvmha.record import Record
 from kvmha.remedy import without_subject
 from kvmha.resources.virtual_domain import migration_history, started_domains
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.pacemaker import cib, crm_resource, rest
+from kvmha.tools.pacemaker import cib, probes, rest
 from kvmha.tools.pacemaker.cib import disk_records, move_constraint, node_status, stale_history
 
 if TYPE_CHECKING:
@@ -467,8 +467,13 @@ class PacemakerMove:
 
     def _clear_failure(self) -> None:
         runs_on = self.target if self.has_left else self.source
-        crm_resource.refresh_after_migration(
-            self.host, self.guest.name, self.context.nodes, runs_on=runs_on, timeout=CLEANUP_TIMEOUT_S
+        probes.refresh_after_migration(
+            self.host,
+            self.guest.name,
+            self.context.nodes,
+            runs_on=runs_on,
+            timeout=CLEANUP_TIMEOUT_S,
+            is_gone=self.state == NOWHERE,
         )
 
     def result(self) -> Result:

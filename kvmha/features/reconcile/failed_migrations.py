@@ -153,18 +153,23 @@ def _may_probe(context: MigrationContext, guest: GuestResource, retries: Retries
     """Tell whether probes can be expected to find the guest on no other node. They need no way to its libvirt."""
     others = sorted(set(guest.listed_nodes) - {context.here})
     cause = ""
+    subject = f"probe of {guest.name}"
     for node in others:
-        with contextlib.suppress(LibvirtError):
+        try:
             copy = guest.reusable_libvirt(node, causes.LIBVIRT_TIMEOUT_S).domain(guest.identity)
-            if copy is not None and copy.is_active:
-                cause = f"{node} has a copy"
+        except LibvirtError:
+            # An attempt behind a cut path, which keeps a copy there, must not put off the one after the path is back.
+            subject = f"probe of {guest.name} without libvirt"
+            continue
+        if copy is not None and copy.is_active:
+            cause = f"{node} has a copy"
     results = node_status.operation_results(context.document.root)
     last = {each.node: each for each in results if each.resource == guest.name and each.node in others}
     if not cause and all(each.operation != "monitor" or each.rc in probes.ABSENT for each in last.values()):
         return True
-    is_due = retries.is_due(f"probe of {guest.name}", cause)
+    is_due = retries.is_due(subject, cause)
     if is_due:
-        retries.note_attempt(f"probe of {guest.name}")
+        retries.note_attempt(subject)
     return is_due
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.pools import absent_nodes
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.resources.virtual_domain import started_domains
-from kvmha.tools.pacemaker import consent, crm_resource
+from kvmha.tools.pacemaker import consent, probes
 from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
@@ -34,7 +34,7 @@ def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]
         others = set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status)
         if guest.blocked_on and not has_copy_on(guest, others) and is_quiet(context.host):
             say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")
-            crm_resource.refresh_after_migration(
+            probes.refresh_after_migration(
                 context.host, guest.name, online, runs_on=context.here, timeout=CLEANUP_TIMEOUT_S
             )
     # The failure of a migration that is still under way starts no run.

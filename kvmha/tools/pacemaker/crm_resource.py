@@ -6,8 +6,6 @@ from kvmha.host import CommandError, CommandFailed
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from kvmha.host import Host
 
 PROGRAM = "crm_resource"
@@ -111,20 +109,6 @@ def force_argv(resource: str, action: str, node: str, timeout: float) -> tuple[s
     """Return the command that calls an agent on this node past the cluster, which then looks at the resource again."""
     script = f'{PROGRAM} -r "$0" --force-"$1" --force --timeout "$3" && {PROGRAM} -r "$0" --refresh --node "$2"'
     return ("sh", "-c", script, resource, action, node, f"{timeout:.0f}s")
-
-
-def refresh_after_migration(host: Host, resource: str, nodes: Iterable[str], *, runs_on: str, timeout: float) -> None:
-    """Have the cluster probe a guest again on each node after a move that failed, the one that runs it last.
-
-    In any other turn, and with a clean-up of the failure alone, it may take an earlier move from the target, whose end
-    it has just forgotten, for one that was broken off, and restart the guest (seen with Pacemaker 2.1.5). Raises
-    CommandError.
-    """
-    for node in sorted(nodes, key=lambda name: name == runs_on):
-        if node == runs_on:
-            refuse_leaving_node(host, node)
-        refresh(host, resource, node=node, timeout=timeout)
-        wait_idle(host, timeout=timeout)
 
 
 def refuse_leaving_node(host: Host, node: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
+from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, probes
 from kvmha.tools.pacemaker.cib import move_constraint
 
 if TYPE_CHECKING:
@@ -33,5 +33,5 @@ def remove_orphaned_moves(host: Host, guests: Iterable[str], *, timeout: float) 
         resource = status.resource(guest) if status is not None else None
         nodes = [node.name for node in status.nodes if node.is_online] if status is not None else []
         runs_on = move_constraint.find_running_node(root, guest, resource.nodes) if resource is not None else ""
-        crm_resource.refresh_after_migration(host, guest, nodes, runs_on=runs_on, timeout=CLEANUP_TIMEOUT_S)
+        probes.refresh_after_migration(host, guest, nodes, runs_on=runs_on, timeout=CLEANUP_TIMEOUT_S)
         cib.apply_edit(host, partial(move_constraint.remove, resource=guest))
