@@ -193,7 +193,7 @@ def type_remedy(world, remedy, printed_on):
     if done.rc < 0 and is_split and not world.nodes[node].is_up:
         # Bystanders judges whether this host may be fenced.
         raise HiddenFaultError("the fencing after a split")
-    if done.rc and is_rebooting and not _is_in_cluster(world.nodes[node]):
+    if is_rebooting and (done.rc == 1 or (done.rc and not _is_in_cluster(world.nodes[node]))):
         raise HiddenFaultError("the reboot of its own host")
     if done.rc == 1 and has_dead_member and "has lost contact with a node" in done.err:
         raise HiddenFaultError("a death that corosync had not noticed yet")
