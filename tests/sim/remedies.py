@@ -198,7 +198,8 @@ def type_remedy(world, remedy, printed_on):
     if done.rc == 1 and has_dead_member and "has lost contact with a node" in done.err:
         raise HiddenFaultError("a death that corosync had not noticed yet")
     without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
-    unreached = world.nodes if world.nodes[node].is_cut_off else [*without_uplink, *_list_behind_cut_line(world, node)]
+    is_alone = world.nodes[node].is_cut_off or not world.nodes[node].has_uplink
+    unreached = world.nodes if is_alone else [*without_uplink, *_list_behind_cut_line(world, node)]
     if done.rc and any(f"connect to host {name} " in done.err for name in unreached):
         raise HiddenFaultError("a host that ssh does not reach")
     is_any_broken = any(each.is_broken for each in world.nodes.values())
