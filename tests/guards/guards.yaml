@@ -332,6 +332,14 @@ cleared-move-runs-once:
   tests:
     - sim/test_blocked_guests.py::test_a_command_leaves_the_block_while_its_target_keeps_half_a_copy
 
+no-order-in-migration:
+  harm: a command gives a guest another target while the cluster migrates it, and the cluster restarts it
+  file: features/migration/pacemaker_move.py
+  text: 'if begun not in ("", self.target):'
+  instead: 'if False:'
+  tests:
+    - sim/test_moves.py::test_a_guest_that_the_cluster_has_begun_to_migrate_gets_no_other_target
+
 no-refresh-in-shutdown:
   harm: a node that shuts down forgets a guest that it runs, and leaves the cluster without stopping it
   file: tools/pacemaker/crm_resource.py

@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import node_status
 from tests.lab.guest_migration import CUT, MEMORY, ORDERS, when_it_is_handed_over
 from tests.lab.node_packages import unpack_packages
 
@@ -38,6 +40,11 @@ def kvmha(cluster, *words, node=NODE, timeout=240, ok=(0,)):
     return cluster.run(node, "kvmha", *words, timeout=timeout, ok=ok)
 
 
+def find_migration_target(cluster):
+    root = cib.parse_tree(cluster.run(NODE, "cibadmin", "--query").out)
+    return node_status.find_migration_target(root, GUEST, NODE)
+
+
 def remains(cluster):
     """Return what a move has left in the configuration."""
     text = cluster.run(NODE, "cibadmin", "--query", "--scope", "configuration").out
@@ -61,7 +68,10 @@ def test_a_guest_stays_in_standby_too_and_is_freed_when_that_ends(slow):
     before = slow.qemu_pids(NODE, GUEST)
     slow.run(NODE, "pcs", "node", "standby", NODE, timeout=30)
     try:
+        target = slow.wait("the cluster notes where it migrates to", lambda: find_migration_target(slow))
+        slow.wait("that node has a copy", lambda: slow.qemu_pids(target, GUEST))
         slow.wait("the move is given up", lambda: slow.status().resource(GUEST).is_failed, limit=120)
+        assert find_migration_target(slow) == ""
         assert (slow.qemu_pids(NODE, GUEST), slow.qemu_pids(TARGET, GUEST)) == (before, [])
     finally:
         slow.run(NODE, "pcs", "node", "unstandby", NODE, timeout=30)

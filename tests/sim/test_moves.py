@@ -7,9 +7,12 @@ import json
 import re
 import signal
 
-from tests.sim import clusters, driver, faults, invariants
+import pytest
+
+from kvmha.features.migration.pacemaker_move import PacemakerMove
+from tests.sim import clusters, driver, faults, invariants, pace
 from tests.sim.guests import DROP, END
-from tests.sim.moments import held
+from tests.sim.moments import held, held_at_call
 from tests.sim.pair import edit_cib, pair
 from tests.sim.tools import libvirt_migration, timers
 from tests.sim.tools.qemu import Habits
@@ -269,3 +272,20 @@ def test_a_disk_that_waits_for_the_next_start_is_no_fault_after_migrations():
         world.kvmha("n1", f"migrate db1 {node}", rc=0)
         world.settle()
         assert "degraded" not in world.kvmha("n1", "status").out
+
+
+@pytest.mark.parametrize(
+    ("line", "target", "rc"), [("migrate web1 n2", "n3", 1), ("drain n1", "n2", 1), ("migrate web1 n3", "n3", 0)]
+)
+def test_a_guest_that_the_cluster_has_begun_to_migrate_gets_no_other_target(line, target, rc):
+    world = clusters.three_nodes()
+    world.part(pace.Pace).migration_s = 20.0
+    world.events.clear()
+    wish = f"<rsc_location id='cli-prefer-web1' rsc='web1' node='{target}' score='9000'/>"
+    with held_at_call(world, line, PacemakerMove, "start") as command:
+        assert world.run("n1", "cibadmin", "--create", "--scope", "constraints", "--xml-text", wish).rc == 0
+        world.sleep(5)
+    assert invariants.find_places(world)["web1"] == target
+    assert "web1: boots" not in world.story()
+    assert command.done.rc == rc
+    assert (f"web1: the cluster has begun to migrate it to {target} meanwhile" in command.done.err) == bool(rc)

@@ -164,6 +164,10 @@ class PacemakerMove:
             BlockedGuest(self.host, self.context.document, self.guest.name, self.source).end_block()
 
     def _order_move(self, root: Element) -> None:
+        begun = node_status.find_migration_target(root, self.guest.name, self.source)
+        if begun not in ("", self.target):
+            # With another target the cluster would give that migration up, and restart the guest.
+            raise CommandError((f"{self.guest.name}:",), f"the cluster has begun to migrate it to {begun} meanwhile")
         add_move_constraint(root, self.context, self.guest, self.target, is_cold=self.is_cold)
         if self.has_copied_disks:
             for key in (self.guest.identity.uuid, self.guest.identity.name):

@@ -46,6 +46,7 @@ class OperationResult(Record):
     """How long the agent ran."""
     can_reload: bool
     """Whether the result came with the list of parameters whose change needs a restart. Without it all need one."""
+    migrate_target: str = ""
 
 
 class FailedOperation(Record):
@@ -84,12 +85,22 @@ def _operation_result(node: str, resource: str, agent: str, op: Element) -> Oper
         reason=op.get("exit-reason", ""),
         took_ms=_integer(op.get("exec-time", "0")),
         can_reload="op-force-restart" in op.attrib,
+        migrate_target=op.get("migrate_target", ""),
     )
 
 
 def has_pending_action(root: Element) -> bool:
     """Tell whether an action runs. The record of a begun monitor stays if its first result is not 0."""
     return any(result.rc == PENDING and not result.interval_ms for result in operation_results(root))
+
+
+def find_migration_target(root: Element, resource: str, node: str) -> str:
+    """Return where a node has begun to send a resource, unless that has failed, or the node has stopped it since."""
+    own = [each for each in operation_results(root) if (each.resource, each.node) == (resource, node)]
+    last = max(own, key=lambda each: (each.rc == PENDING and not each.interval_ms, each.call), default=None)
+    if last is None or last.operation != "migrate_to" or last.rc not in (PENDING, 0):
+        return ""
+    return last.migrate_target
 
 
 def joining_nodes(root: Element) -> dict[str, bool]:
