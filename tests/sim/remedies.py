@@ -207,8 +207,10 @@ def type_remedy(world, remedy, printed_on):
         raise HiddenFaultError("a host that nothing can switch on")
     if done.rc and "has just died" in done.err and not all(_is_in_cluster(each) for each in world.nodes.values()):
         raise HiddenFaultError("a lock that NFS keeps for a dead node")
-    needs_share = "--without" in remedy.words or "/srv/shared/" in done.err
-    if done.rc == 1 and needs_share and world.nodes[node].unmounted:
+    if done.rc and "/srv/shared/" in done.err and any(each.unmounted for each in world.nodes.values()):
+        # Status asks no storage, as that may hang.
+        raise HiddenFaultError("a share that is not mounted")
+    if done.rc == 1 and "--without" in remedy.words and world.nodes[node].unmounted:
         raise HiddenFaultError("a share that is not mounted")
     if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
         # Quorum is back, and the guest rightly waits for the rest of its adoption.
