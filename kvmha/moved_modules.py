@@ -19,6 +19,7 @@ MOVED = {
     "admission.host_devices": "actions.admission.other_nodes",
     "adopt.": "features.adopt.",
     "apply.": "features.apply.",
+    "apply.backup_difference": "features.apply.stored_settings",
     "apply.described": "features.apply.described_definitions",
     "backup.": "features.backup.",
     "changes.": "actions.guest_config.",

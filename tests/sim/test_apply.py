@@ -13,8 +13,10 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import pcs
 from kvmha.tools.pacemaker.cib import applied_digests, own_properties
 from tests.sim import faults, invariants
+from tests.sim.clusters import SHARED
 from tests.sim.described import (
     APPLY,
+    DIFF,
     WEB1,
     WEB2,
     applied,
@@ -141,6 +143,14 @@ def test_by_ssh_nothing_is_written_unless_all_nodes_can_be_set_up():
 
 
 # ----------------------------------------------------------- a running cluster
+
+
+def test_a_new_pool_is_a_difference_although_no_resource_changes():
+    world = applied()
+    describe(world, "guests:", f"pools: [{{name: nas, folder: {SHARED}}}]\nguests:")
+    assert "new: settings of kvmha" in unchanged(world, DIFF, rc=1)
+    assert json.loads(world.kvmha("n1", f"{APPLY} --json", rc=0).out)["applied"] == ["settings"]
+    assert unchanged(world, DIFF, rc=0) == "no differences\n"
 
 
 def test_a_second_application_changes_nothing_and_every_node_shows_the_description_without_its_passwords():

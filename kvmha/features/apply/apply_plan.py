@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.description import primary_role, render
 from kvmha.errors import UserError
 from kvmha.features.apply import conversion, corosync_items, drbd_ties
-from kvmha.features.apply.backup_difference import find_difference
 from kvmha.features.apply.parameter_meaning import is_same_parameter
+from kvmha.features.apply.stored_settings import find_differences
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
@@ -92,8 +92,8 @@ class ApplyPlan(Record):
     """The CIB as it is; empty where no cluster is."""
     result: str = ""
     """The CIB as it would be, before the cluster reacts to it."""
-    backup: Difference | None = None
-    """How the settings of backups differ, which are in no part of the cluster's configuration but the description."""
+    settings: tuple[Difference, ...] = ()
+    """How the settings differ that are in no part of the cluster's configuration but the description."""
     roles: Difference | None = None
     """The conversion that comes first, or the ties between the roles of guests that are not described."""
 
@@ -104,7 +104,7 @@ class ApplyPlan(Record):
 
     def to_do(self) -> tuple[Difference, ...]:
         """Return all that applying would change."""
-        return tuple(filter(None, (self.roles, *self.comparison.to_do(), self.backup)))
+        return tuple(filter(None, (self.roles, *self.comparison.to_do(), *self.settings)))
 
 
 def render_wanted(description: ClusterDescription) -> WantedCluster:
@@ -172,10 +172,10 @@ def make_plan(
         before = before.edited(lambda root: conversion.edit(root, wanted.description))
     live = before.records
     comparison = compare(host, wanted, live, overwrite)
-    backup = find_difference(wanted.description, live)
+    settings = find_differences(wanted.description, live)
     _refuse_unknown_items(comparison, overwrite)
     if text is None:
-        return ApplyPlan(comparison=comparison, is_there=False, disturbed=(), refused=(), backup=backup)
+        return ApplyPlan(comparison=comparison, is_there=False, disturbed=(), refused=(), settings=settings)
     after = before.edited(lambda root: apply_differences(root, wanted, comparison, comparison.to_do()))
     result = after.text
     refused = crm_verify.find_errors(host, after.edited(_remove_status).text, timeout=wanted.query_timeout_s)
@@ -189,7 +189,7 @@ def make_plan(
         stranded=_find_stranded(disturbed, result, predict_stranded),
         before=text,
         result=result,
-        backup=backup,
+        settings=settings,
         roles=roles,
     )
 
