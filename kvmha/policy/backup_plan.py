@@ -202,8 +202,10 @@ def choose_node(snapshot: ClusterSnapshot, guest: Resource) -> tuple[str, str]:
         return "", "no quorum"
     if not guest.nodes:
         return "", "it does not run"
-    if guest.pending or len(guest.nodes) > 1:
-        return "", f"it is {guest.pending.lower() or 'on several nodes'}"
+    if guest.pending not in ("", "Monitoring"):
+        return "", f"it is {guest.pending.lower()}"
+    if len(guest.nodes) > 1:
+        return "", "it is on several nodes"
     obstacle = node_obstacle(snapshot, guest.nodes[0])
     return ("", obstacle) if obstacle else (guest.nodes[0], "")
 

@@ -113,6 +113,9 @@ def test_the_oldest_comes_first():
         pytest.param(changed_node(is_unclean=True), "n1 is not online", id="lost"),
         pytest.param(changed_guest(nodes=()), "it does not run", id="stopped"),
         pytest.param(changed_guest(pending="Migrating"), "it is migrating", id="moving"),
+        pytest.param(changed_guest(pending="Stopping"), "it is stopping", id="stopping"),
+        pytest.param(changed_guest(pending="Monitoring"), "", id="first-monitor"),
+        pytest.param(changed_guest(nodes=("n1", "n2"), pending="Monitoring"), "it is on several nodes", id="probed"),
         pytest.param(changed_guest(nodes=("n1", "n2")), "it is on several nodes", id="runs-twice"),
     ],
 )  # fmt: skip
