@@ -25,6 +25,9 @@ UNITS_S = {"min": 60, "hours": 3600, "days": 86_400}
 ESTIMATE = re.compile(r"(\S+?)(?: loses|: goes on from its data at .*, in) up to (\d+) (min|hours|days)")
 POINT = re.compile(r"(\S+): goes back to backup \w+ of ([\d: -]+);")
 OTHER_COPY = re.compile(r"(\S+): (?:what it has written at \w+ meanwhile is only kept|stopping its second copy)")
+LOSER = re.compile(r"(?:what it has written|its second copy) at (\w+)")
+
+ANY_SITE = ""
 
 
 def parse_loss(text, now, *, is_estimated):
@@ -63,8 +66,8 @@ class History:
         # The state that each site has acknowledged last, and the site whose data count.
         self.last = {site: 0}
         self.counting = site
-        self.lost_since = math.inf
-        """The writes from this time on were stated as lost."""
+        self.stated = {}
+        """By site, from when on its writes were stated as lost."""
         self.may_run_twice = False
         self.dropped = []
         """The last states of copies that do not go on: a protected backup must have each."""
@@ -80,6 +83,15 @@ class History:
                 found = self.states[found].before
         return lacking
 
+    def note_loss(self, line, since):
+        """Keep what a printed line has stated. If it names a site, it does not cover the writes of the other one."""
+        site = match[1] if (match := LOSER.search(line)) else ANY_SITE
+        self.stated[site] = min(since, self.stated.get(site, math.inf))
+
+    def find_lost_since(self):
+        """Return from when on the writes that count were stated as lost."""
+        return min(self.stated.get(site, math.inf) for site in (self.counting, ANY_SITE))
+
     def drop(self, site, winner):
         """Forget the copy of a site."""
         if site in self.last and self.list_lacking(self.last[site], winner):
@@ -89,11 +101,14 @@ class History:
     def let_count(self, site, number):
         """Have the guest go on from a state; return which of its writes that loses without a word, if any."""
         lacking = self.list_lacking(self.last[self.counting], number)
-        if lacking and lacking[-1].at < self.lost_since:
-            more = "" if self.lost_since == math.inf else f", {self.lost_since - lacking[-1].at:.0f} s more than stated"
+        lost_since = self.find_lost_since()
+        if lacking and lacking[-1].at < lost_since:
+            more = "" if lost_since == math.inf else f", {lost_since - lacking[-1].at:.0f} s more than stated"
             return f"without {len(lacking)} writes at {self.counting}{more}"
+        if lacking:
+            self.stated.pop(self.counting, None)
+            self.stated.pop(ANY_SITE, None)
         self.counting = site
-        self.lost_since = math.inf if lacking else self.lost_since
         return ""
 
 

@@ -204,8 +204,7 @@ class Operator:
     def _read_losses(self, text, uuids, *, is_estimated):
         for line in text.splitlines():
             if loss := parse_loss(line, self.world.wall_clock(), is_estimated=is_estimated):
-                history = self.histories[uuids[loss[0]]]
-                history.lost_since = min(history.lost_since, loss[1])
+                self.histories[uuids[loss[0]]].note_loss(line, loss[1])
 
     def _let_count(self, name, uuid, site):
         history = self.histories[uuid]
@@ -222,7 +221,7 @@ class Operator:
         kept = {"home": HOME, "standby": STANDBY}.get(words[-1])
         if kept in before and history.list_lacking(before[kept], history.last[site]):
             raise Violation(ACKNOWLEDGED, f"{name} does not go on from its data at {kept}")
-        history.lost_since = math.inf
+        history.stated.clear()
         if site == HOME:
             history.may_run_twice = False
             history.drop(STANDBY, history.last[HOME])
@@ -320,7 +319,7 @@ class Operator:
         backups = {site: self.read_backups(site) for site in NODES}
         for uuid, history in self.histories.items():
             other = sites.OTHER[history.counting]
-            if world.guests.find_sites(uuid) == [other] and history.lost_since == -math.inf:
+            if world.guests.find_sites(uuid) == [other] and history.find_lost_since() == -math.inf:
                 # A command has said which of two copies it gives up, and was killed after it had ordered that.
                 self._let_count(uuid[:8], uuid, other)
             site = history.counting
@@ -340,7 +339,7 @@ class Operator:
             elif HOME in history.last and history.list_lacking(history.last[HOME], history.last[site]):
                 history.dropped += [history.last[HOME]] * (name not in moved)
             history.may_run_twice = False
-            history.lost_since = math.inf
+            history.stated.clear()
             places[name] = site
         self._check_dropped()
         for site in NODES:
