@@ -190,13 +190,14 @@ class Run:
         before = invariants.describe_state(world)
         # Such as a split brain, or a loss to accept: only this command can end them.
         awaiting_decision = recovery.list_troubles(world)
+        up_before = remedies.list_nodes_up(world)
         world.on_step, self.command = self._on_step, start(world, case)
         done = finish(world, self.command)
         if done.rc == 2 and not (self.second or case.fails_with_two):
             has_lost_node = bool(world.guests.failed_nodes)
             invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=has_lost_node)
         if not self.second and not case.fails_with_two:
-            remedies.check_refusal(world, case.node, done)
+            remedies.check_refusal(world, case.node, done, up_before)
         if self.second:
             finish(world, self.second)
         world.settle()

@@ -79,10 +79,20 @@ def check_status(world, *, is_whole, may_have_flaws=False):
         _try(world, lambda: Operator(world, is_whole, may_have_flaws).follow_status(node))
 
 
-def check_refusal(world, node, done):
-    """Type the first remedy of a command on a node, if that command was refused."""
+def list_nodes_up(world):
+    return [name for name, node in world.nodes.items() if node.is_up]
+
+
+def check_refusal(world, node, done, up_before=()):
+    """Type the first remedy of a command on a node, if that command was refused.
+
+    ``up_before`` are the nodes that were up at its start. It cannot know that one of them dies before it has ended.
+    """
     operator = Operator(world, is_whole=False)
     advised = remedies_of(done.err, done.out) if done.rc == REFUSED else ()
+    if advised and advised[0].node in up_before and not world.nodes[advised[0].node].is_up:
+        counts["stopped by the death of its host during the refused command"] += 1
+        return
     stays_up = world.nodes[node].is_up and not world.nodes[node].part(Systemd).ending
     if is_checked and advised and operator.can_type(advised[0]) and stays_up:
         _try(world, lambda: operator.type(advised[0], node))

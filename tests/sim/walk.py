@@ -205,10 +205,11 @@ class Walk(BaseWalk):
         self._has_struck = False
         before = invariants.describe_state(world)
         was_whole = not world.guests.failed_nodes
+        up_before = remedies.list_nodes_up(world)
         world.on_step, self._commands = self._on_step if self._fault else None, [self._type(line)]
         done = self._finish(self._commands[0])
         if len(self._commands) == 1:
-            remedies.check_refusal(world, self._commands[0].node.name, done)
+            remedies.check_refusal(world, self._commands[0].node.name, done, up_before)
         if done.rc == 2:
             if was_whole and not self._has_struck:
                 invariants.check_unchanged(before, invariants.describe_state(world), has_lost_node=False)
