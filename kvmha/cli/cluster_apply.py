@@ -104,7 +104,8 @@ def print_applied(
 def _list_commands(host: Host, wanted: WantedCluster, plan: ApplyPlan, flavour: str | None) -> list[str]:
     flavour = flavour or ("crmsh" if crmsh.is_installed(host) and not pcs.is_installed(host) else "pcs")
     live = cib.parse(plan.before or apply_plan.EMPTY_CIB)
-    lines = difference_commands.command_lines(plan.comparison.to_do(), wanted.cib(), live, flavour)
+    complete = wanted.beside_other_guests(live, plan.comparison).records
+    lines = difference_commands.command_lines(plan.comparison.to_do(), complete, live, flavour)
     lines = ["kvmha drbd convert", *lines] if plan.converts else lines
     return lines if plan.is_there else _setup_commands(wanted, flavour) + lines
 

@@ -12,7 +12,7 @@ from kvmha.features.apply import apply_plan
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import pcs
 from kvmha.tools.pacemaker.cib import applied_digests, own_properties
-from tests.sim import faults, invariants
+from tests.sim import clusters, faults, invariants
 from tests.sim.clusters import SHARED
 from tests.sim.described import (
     APPLY,
@@ -52,6 +52,19 @@ def test_a_changed_fence_device_is_tried_first_and_a_guest_is_stopped_before_it_
     root = invariants.find_partitions(world)[0].cib.root
     assert root.xpath("//primitive[.//nvpair[@name='cipher']]/@id") == ["fence-n1"]
     assert list(invariants.find_places(world)) == ["web1"]
+
+
+def test_a_described_guest_is_removed_beside_one_that_was_added_and_renamed():
+    world = cluster.changed_description()
+    clusters.add_guest(world, "n1", "new1", "raw", fields="--stopped")
+    world.kvmha("n1", "guest rename new1 shop", rc=0)
+    world.guests.allow("db1", STOP)
+    assert "constraint order set web1 shop " in unchanged(world, f"{DIFF} --flavour pcs", rc=1)
+    world.kvmha("n1", cluster.APPLY, rc=0)
+    (order,) = [each for each in live(world).records.orders if each.sets]
+    assert order.sets[0].resources == ("web1", "shop")
+    assert list(invariants.find_places(world)) == ["web1"]
+    assert list_to_do(world) == []
 
 
 def test_fence_devices_that_were_made_just_before_a_kill_are_given_the_time_to_start():

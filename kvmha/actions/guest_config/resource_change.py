@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role, render
 from kvmha.cluster.description.configuration import GUESTS_BEFORE_DEVICES
-from kvmha.cluster.description.configuration.resources import disk_constraints
+from kvmha.cluster.description.configuration.resources import UNLOCKED_FIRST, disk_constraints
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import applied_digests, difference, editor, merge
 
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription, Guest
-    from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.cib import Cib, Element
 
 REFERENCES = ("rsc", "with-rsc", "first", "then")
 """The attributes of constraints that name a resource."""
@@ -56,7 +56,7 @@ class ResourceChange:
 
     def apply(self, root: Element) -> None:
         """Make the difference in a configuration."""
-        before = cib.read_records(root) if self._ties else None
+        before = cib.read_records(root)
         # A constraint that stands there already is replaced: ids occur once.
         differences = [
             each.replace(live_id=each.item.id) if editor.find_element(root, each.item.id) is not None else each
@@ -65,10 +65,21 @@ class ResourceChange:
         merge.merge_differences(root, self._wanted.copy_tree(), differences)
         _start_before_devices(root, self._name)
         _drop_uncounted_utilization(root, self._name)
-        if before is not None and self._name in applied_digests.read(before):
+        follow_start_orders(root, before, self._name)
+        if self._ties and self._name in applied_digests.read(before):
             # They follow from the definition. As changes by hand they would keep a later apply from following it.
             names = (*self._ties, *([self._name] if editor.find_element(root, self._name) is not None else ()))
             applied_digests.follow(root, before, names, only=(f"params.{primary_role.PARAMETER}",))
+
+
+def follow_start_orders(root: Element, before: Cib, name: str) -> None:
+    """Have the place of a guest that is not described count as applied, in the two orders that hold all guests."""
+    if name in applied_digests.read(before):
+        return
+    changed = {*before.orders} ^ {*cib.read_records(root).orders}
+    names = {order.id for order in changed} & {UNLOCKED_FIRST, GUESTS_BEFORE_DEVICES}
+    if names:
+        applied_digests.follow(root, before, names)
 
 
 def _list_ties(description: ClusterDescription, name: str) -> set[str]:

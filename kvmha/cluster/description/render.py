@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.description.configuration.parts import Configuration
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.record import Record
+    from kvmha.tools.pacemaker.cib import Order
 
 FLAVOURS = {
     "pcs": ("pcs.sh", "cib.sh"),
@@ -72,6 +73,11 @@ def render_guests(description: ClusterDescription) -> str:
 def render_drbd(description: ClusterDescription) -> str:
     """Return a CIB with the wanted DRBD resources and their constraints, and nothing else."""
     return _render_parts(description, configuration.build_drbd(description))
+
+
+def render_order(description: ClusterDescription, order: Order) -> str:
+    """Return a CIB with one order of resource sets, and nothing else."""
+    return _render_parts(description, configuration.build_order(order))
 
 
 def _render_parts(description: ClusterDescription, configured: Configuration) -> str:

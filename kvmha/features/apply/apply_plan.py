@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role, render
 from kvmha.errors import UserError
-from kvmha.features.apply import conversion, corosync_items, drbd_ties
+from kvmha.features.apply import conversion, corosync_items, drbd_ties, start_orders
 from kvmha.features.apply.parameter_meaning import is_same_parameter
 from kvmha.features.apply.stored_settings import find_differences
 from kvmha.host import CommandError
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.policy.scheduler_plan import PlannedChange
-    from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.cib import Cib, Document, Element
     from kvmha.tools.pacemaker.cib.difference import Comparison, Difference
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
@@ -74,6 +74,10 @@ class WantedCluster(Record):
     def cib(self) -> cib.Cib:
         """Return the configuration as values."""
         return self.document.records
+
+    def beside_other_guests(self, live: Cib, comparison: Comparison) -> Document:
+        """Return the configuration for a cluster that keeps guests which are not described."""
+        return start_orders.with_other_guests(self.document, self.description, live, comparison)
 
 
 class ApplyPlan(Record):
@@ -146,14 +150,18 @@ def refuse_foreign(host: Host, wanted: WantedCluster) -> None:
 def compare(host: Host, wanted: WantedCluster, live: cib.Cib, overwrite: Collection[str]) -> Comparison:
     """Return the differences between the wanted and a live configuration, including corosync.conf."""
     both = (corosync_items.items(wanted.corosync), corosync_items.items(read_live_corosync(host)))
-    return differences.compare(
-        wanted.cib(),
-        live,
-        overwrite,
+    compare_with = functools.partial(
+        differences.compare,
+        live=live,
+        overwrite=overwrite,
         corosync=both,
         definitions=wanted.definitions,
         is_same_parameter=is_same_parameter,
     )
+    # The first comparison tells which guests stay.
+    comparison = compare_with(wanted.cib())
+    complete = wanted.beside_other_guests(live, comparison)
+    return comparison if complete is wanted.document else compare_with(complete.records)
 
 
 def make_plan(
@@ -285,7 +293,7 @@ def apply_differences(
     """Apply the chosen differences to a configuration, and record in it what was applied."""
     live = cib.read_records(root)
     in_cib = [difference for difference in chosen if difference.item.kind != kinds.COROSYNC]
-    merge.merge_differences(root, wanted.document.copy_tree(), in_cib)
+    merge.merge_differences(root, wanted.beside_other_guests(live, comparison).copy_tree(), in_cib)
     kept_stopped.cancel_removal(root, (item.id for item in comparison.wanted))
     definition_changes.write(root, wanted.definitions, chosen, applied_digests.read(live))
     drbd_ties.write(root, wanted.description, live, wanted.still_open)

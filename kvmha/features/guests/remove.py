@@ -129,6 +129,7 @@ def _remove_from_configuration(
     own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(name))
     _keep_drbd_exclusions(root, name)
     constraints = resource_change.remove_resource(root, name)
+    resource_change.follow_start_orders(root, live, name)
     stored_description.remove_guest(root, name)
     return constraints
 

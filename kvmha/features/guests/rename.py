@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Protocol
 from kvmha.actions.admission import definition, node_objections, safety
 from kvmha.actions.command_frame import unfinished
 from kvmha.actions.command_frame.unfinished import RENAMES
-from kvmha.actions.guest_config import renamed_definition
+from kvmha.actions.guest_config import renamed_definition, resource_change
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.actions.guest_config.guest_store import claim_guests
 from kvmha.cluster.description import stored_description
@@ -207,6 +207,7 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
     author = store.options.author
     move_constraint.remove(root, old)
     resource_name.rename(root, old, new)
+    resource_change.follow_start_orders(root, live, old)
     if params.get("definition") and params.get("domain") == old and old in stored:
         if new in stored or any(other.params.get("domain") == new for other in live.primitives()):
             raise UserError(about(old, f"the cluster has a domain {new} already (choose another name)"))

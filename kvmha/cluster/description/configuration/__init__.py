@@ -50,7 +50,7 @@ def build_configuration(description: ClusterDescription) -> Configuration:
         resource_defaults=settings.resource_defaults(description),
         nodes=tuple(nodes),
         parts=tuple(_with_longer_timeouts(part, description.timing.patience) for part in parts),
-        precedence=_guests_before_devices(description),
+        precedence=guests_before_devices(description),
         levels=fence_devices.fencing_levels(description),
         alerts=(*fence_devices.power_on_alerts(description), *_alert_parts(description)),
     )
@@ -66,6 +66,13 @@ def build_drbd(description: ClusterDescription) -> Configuration:
     return _only(resources.drbd_parts(description), description)
 
 
+def build_order(order: Order) -> Configuration:
+    """Return the configuration of one order alone."""
+    return Configuration(
+        properties=(), resource_defaults=(), nodes=(), parts=(), precedence=order, levels=(), alerts=()
+    )
+
+
 def _only(parts: Iterable[Part], description: ClusterDescription) -> Configuration:
     longer = tuple(_with_longer_timeouts(part, description.timing.patience) for part in parts)
     return Configuration(
@@ -73,7 +80,7 @@ def _only(parts: Iterable[Part], description: ClusterDescription) -> Configurati
     )
 
 
-def _guests_before_devices(description: ClusterDescription) -> Order | None:
+def guests_before_devices(description: ClusterDescription) -> Order | None:
     """Return the constraint that starts the guests of a lost node before the fence devices that ran there.
 
     A device can fence whether it has started or not, but its start runs its agent three times, on processors that the

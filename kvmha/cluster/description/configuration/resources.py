@@ -168,6 +168,7 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
     declared: set[str] = set()
     waiting: list[tuple[str, Constraint]] = []
     avoided = _count_avoided(description)
+    unlocked_first = unlocked_guests_first(description)
     for guest in description.guests:
         declared.add(guest.name)
         waiting += [(colocation.with_resource, colocation) for colocation in _apart_constraints(guest)]
@@ -180,13 +181,13 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
             *disk_constraints(guest, description),
             *_ticket_constraints(guest.name, guest.ticket, description),
             *ready,
-            *(_unlocked_guests_first(description) if guest is description.guests[-1] else ()),
+            *([unlocked_first] if unlocked_first and guest is description.guests[-1] else ()),
         )
         yield Part(title=f"guest {guest.name}", primitive=_guest_primitive(guest, description), constraints=constraints)
 
 
-def _unlocked_guests_first(description: ClusterDescription) -> Iterator[Order]:
-    """Yield the constraint that starts guests which wait for no locks before those that may, if there are both.
+def unlocked_guests_first(description: ClusterDescription) -> Order | None:
+    """Return the constraint that starts guests which wait for no locks before those that may, if there are both.
 
     The promotion of DRBD ends Pacemaker's transition, and the next one begins when all starts under way have ended: a
     guest on DRBD would wait for the lease of another one's NFS server (seen with 2.1.5).
@@ -198,12 +199,13 @@ def _unlocked_guests_first(description: ClusterDescription) -> Iterator[Order]:
         late |= {name for name in wave if late.intersection(after[name])}
     waiting = tuple(guest.name for guest in description.guests if guest.name in late)
     others = tuple(guest.name for guest in description.guests if guest.name not in waiting)
-    if waiting and others:
-        sets = (
-            ResourceSet(id=f"{UNLOCKED_FIRST}-{number}", resources=guests, action="start", sequential="false")
-            for number, guests in enumerate((others, waiting), 1)
-        )
-        yield Order(id=UNLOCKED_FIRST, kind="Optional", symmetrical="false", sets=tuple(sets))
+    if not waiting or not others:
+        return None
+    sets = (
+        ResourceSet(id=f"{UNLOCKED_FIRST}-{number}", resources=guests, action="start", sequential="false")
+        for number, guests in enumerate((others, waiting), 1)
+    )
+    return Order(id=UNLOCKED_FIRST, kind="Optional", symmetrical="false", sets=tuple(sets))
 
 
 def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
