@@ -14,9 +14,11 @@ EXCLUSION = "exclusion"
 NEW_DISK = "new disk"
 
 STAY = "failed migration"
+TARGET = "migration"
 
 EFFECTS = {
     STAY: "stays on {node} after a failed migration, although another node is preferred",
+    TARGET: "keeps {node} as the target of a migration that the cluster began",
     MOVE: "kvmha migrate or drain sends it to {node}",
     RESTART: "kvmha guest restart ties it to {node}",
     DISK_COPY: "a migration with its disks ties it to {node}",
@@ -31,6 +33,7 @@ REMEDIES = {
     STAY: advise("kvmha log --guest {resource}", "shows why")
     + "; "
     + advise("kvmha migrate {resource}", "tries again at once", condition="when that is mended,"),
+    TARGET: "it ends by itself after that migration",
     MOVE: "it ends by itself, also if that command has died",
     RESTART: advise("kvmha guest start {resource}", "ends its work", condition=_IF_DEAD),
     DISK_COPY: advise("kvmha migrate {resource}", "reverts it", node="{node}", condition=_IF_DEAD),

@@ -340,6 +340,13 @@ no-order-in-migration:
   tests:
     - sim/test_moves.py::test_a_guest_that_the_cluster_has_begun_to_migrate_gets_no_other_target
 
+change-keeps-targets:
+  harm: a command changes the configuration while the cluster migrates another guest, which is restarted elsewhere
+  file: tools/pacemaker/cib/__init__.py
+  text: 'stay_constraint.keep_targets(before.root, root, now=host.wall_clock())'
+  tests:
+    - sim/test_changes_during_migrations.py::test_the_guest_keeps_its_target_and_is_not_restarted
+
 no-refresh-in-shutdown:
   harm: a node that shuts down forgets a guest that it runs, and leaves the cluster without stopping it
   file: tools/pacemaker/crm_resource.py

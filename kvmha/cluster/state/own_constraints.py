@@ -4,8 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.own_constraints import DISK_COPY, EXCLUSION, MOVE, NEW_DISK, RESTART, SHUTDOWN, STAY, OwnConstraint
-from kvmha.tools.pacemaker.cib import Expression, move_constraint, shutdown_hold
+from kvmha.policy.own_constraints import (
+    DISK_COPY,
+    EXCLUSION,
+    MOVE,
+    NEW_DISK,
+    RESTART,
+    SHUTDOWN,
+    STAY,
+    TARGET,
+    OwnConstraint,
+)
+from kvmha.tools.pacemaker.cib import Expression, move_constraint, shutdown_hold, stay_constraint
 from kvmha.tools.pacemaker.crm_mon import parse_time
 
 if TYPE_CHECKING:
@@ -31,7 +41,8 @@ def read_own_constraints(cib: Cib) -> tuple[OwnConstraint, ...]:
             moves.setdefault(name, []).extend(rules)
         elif location.id.startswith(move_constraint.STAY_PREFIX):
             node = _read_node(rules, "eq")
-            constraints.append(OwnConstraint(kind=STAY, resource=name, node=node, until=_read_end(rules)))
+            kind = TARGET if any(rule.id.endswith(stay_constraint.TARGET_MARK) for rule in rules) else STAY
+            constraints.append(OwnConstraint(kind=kind, resource=name, node=node, until=_read_end(rules)))
         elif location.id.startswith(shutdown_hold.PREFIX):
             end = _read_end(rules)
             constraints.append(OwnConstraint(kind=SHUTDOWN, resource=name, until=end, stopped_until=end))
