@@ -26,8 +26,10 @@ def test_what_applying_would_change_is_named_field_by_field():
     before = FULL.replace("every: 12h", "every: 24h").replace("freeze: no", "freeze: yes").replace("prove: 7d", "")
     (changed,) = stored_settings.find_differences(wanted, stored(before))
     assert {change.field: (change.live, change.wanted) for change in changed.fields} == {
-        "backup.every": ("24h", "12h"), "backup.prove": ("30d", "7d"), "guests.web1.backup.freeze": ("yes", "no"),
-    }  # fmt: skip
+        "backup.every": ("24h", "12h"),
+        "backup.prove": ("30d", "7d"),
+        "guests.web1.backup.freeze": ("yes", "no"),
+    }
     without = cluster_yaml.parse(FULL.partition("guests:")[0], "cluster.yaml")
     (gone,) = stored_settings.find_differences(without, stored(FULL))
     assert gone.act == difference.REMOVE
