@@ -142,6 +142,25 @@ def test_one_look_of_the_home_makes_both_sites_bad_and_each_alerts_once():
     assert sites.find_sites(world, GUEST) == [HOME, STANDBY]
 
 
+@pytest.mark.parametrize("site", [HOME, STANDBY])
+def test_a_site_alerts_although_its_look_after_the_record_fails(site):
+    world = taken_back()
+    steps = []
+
+    def fail_after_the_record(process, name):
+        if process.node.site != site:
+            return False
+        steps.append(name.split()[:2])
+        return steps[-2:] == [["cibadmin", "--patch"], ["crm_mon", "--one-shot"]]
+
+    world.on_step = fail_after_the_record
+    world.kvmha("n1", "site watch", rc=1)
+    world.on_step = None
+    assert ["cibadmin", "--patch"] in steps
+    world.kvmha("n1", "site watch", rc=1)
+    assert [len(list_alerts(world, each)) for each in (HOME, STANDBY)] == [1, 1]
+
+
 def test_the_standby_finds_it_out_by_itself_and_a_removal_at_home_ends_it():
     world = taken_back()
     world.kvmha("b1", "site pull --due")

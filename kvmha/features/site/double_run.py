@@ -72,10 +72,14 @@ def _record(standby: Standby, seen: Replica, **changes: FieldOf[Replica]) -> Non
         is_news = old.replace(**changes).is_twice and not old.is_twice
         return state.replace(replicas={**state.replicas, guest: old.replace(**changes)})
 
-    if seen.replace(**changes) != seen:
+    if seen.replace(**changes) == seen:
+        return
+    try:
         standby.change_state(change)
-    if is_news:
-        alert.tell(standby.host, "site-twice", guest, f"{guest}: " + site_switch.format_twice(guest, standby.name))
+    finally:
+        # A change that has failed may still be recorded, and then is no news to the next look.
+        if is_news:
+            alert.tell(standby.host, "site-twice", guest, f"{guest}: " + site_switch.format_twice(guest, standby.name))
 
 
 def find_at_home(guests: Iterable[HomeGuest], replica: Replica) -> HomeGuest | None:

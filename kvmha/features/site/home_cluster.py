@@ -156,17 +156,20 @@ class HomeCluster:
 
     def record_twice(self, taken: Taken, *, is_twice: bool) -> None:
         """Record whether a guest is; of all nodes the first tells people."""
-        before: list[bool] = []
+        guest = taken.guest
+        is_news = False
 
         def change(absence: Absence, _is_held: bool) -> Absence:
-            before.append(absence.is_twice)
-            return absence.replace(guest=taken.guest, is_twice=is_twice)
+            nonlocal is_news
+            is_news = is_twice and not absence.is_twice
+            return absence.replace(guest=guest, is_twice=is_twice)
 
-        self.change(taken, change)
-        if is_twice and not before[-1]:
-            alert.tell(
-                self.host, "site-twice", taken.guest, f"{taken.guest}: " + format_twice(taken.guest, self.standby)
-            )
+        try:
+            self.change(taken, change)
+        finally:
+            # A change that has failed may still be recorded, and then is no news to the next look.
+            if is_news:
+                alert.tell(self.host, "site-twice", guest, f"{guest}: " + format_twice(guest, self.standby))
 
     def stop_unrecorded(self, guest: str, taken: Taken) -> None:
         """Keep a guest stopped that the standby has, and leave its damaged record as it is."""
