@@ -36,8 +36,8 @@ def add(root: Element, guest: str, node: str, *, now: float, mark: str = ".rule"
 def keep_targets(before: Element, root: Element, *, now: float) -> None:
     """Have the guests that the cluster migrates on its own keep their targets through a change of the configuration.
 
-    Each change has the scheduler place all guests anew, and one that migrates sticks to neither of its nodes. If it
-    gets a third one, it is restarted there (seen with Pacemaker 2.1.5).
+    After each change the scheduler places all guests again, and a migrating guest has no stickiness. If it
+    gets the third node, it is restarted there (seen with Pacemaker 2.1.5).
     """
     if len(root.findall("configuration/nodes/node")) < 3:
         return
