@@ -229,6 +229,8 @@ def decode_text(content: bytes, declaration: str = "") -> str:
 
 
 def _list_encodings(content: bytes, named: str) -> tuple[str, ...]:
+    # Python 3.15 has deprecated names of encodings that are not ASCII.
+    named = named.encode("ascii", "replace").decode()
     asian = next((name for names, name in ASIAN_ENCODINGS.items() if re.fullmatch(names, named, re.I)), "")
     # In UTF-8 the signs of these languages have three bytes.
     if asian and not re.search(rb"[\xe3-\xef][\x80-\xbf]{2}", content):

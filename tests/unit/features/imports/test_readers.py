@@ -230,6 +230,14 @@ def test_the_encoding_that_a_file_names_counts_unless_an_editor_has_changed_it(k
     assert READERS[kind][0](text.encode(encoding)).name == name
 
 
+@pytest.mark.parametrize("kind", ["vmx", "ovf"])
+@pytest.mark.parametrize("named", ["cp125ÿ1", "ÿ-8"])
+def test_a_damaged_name_of_an_encoding_is_refused(kind, named):
+    text = READERS[kind][1].replace("new1", "Büro").replace("UTF-8", named)
+    with pytest.raises(SourceError, match=re.escape(f"unknown encoding: {named.replace('ÿ', '?')}")):
+        READERS[kind][0](text.encode("cp1252"))
+
+
 def test_each_item_that_names_an_empty_disk_gets_one_of_the_size_of_a_property():
     disk = '<Disk ovf:diskId="empty" ovf:capacity="${vami.size.app}" ovf:capacityAllocationUnits="byte * 2^30"/>'
     item = "<Item><r:HostResource>ovf:/disk/empty</r:HostResource><r:Parent>3</r:Parent>"
