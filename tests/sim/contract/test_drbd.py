@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import closing
 
 import pytest
 
@@ -68,4 +69,6 @@ class PlayedCaller(Caller):
 
 @pytest.mark.parametrize("path", ANSWERS, ids=lambda path: path.stem)
 def test_the_played_tools_give_the_recorded_answers(path):
-    assert PlayedCaller().answer_all(path.read_text()) == path.read_text()
+    caller = PlayedCaller()
+    with closing(caller.world):
+        assert caller.answer_all(path.read_text()) == path.read_text()
