@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import functools
+import shutil
 import socket
 import subprocess
 
@@ -12,6 +13,8 @@ import pytest
 from kvmha.host import Host
 from kvmha.storage import disk_probe
 from kvmha.tools.domain.disks import Image, Secret
+
+pytestmark = pytest.mark.skipif(not shutil.which("qemu-io"), reason="not installed: qemu-io")
 
 VIRSH = """#!/bin/sh
 case "$4 ${5-}" in
