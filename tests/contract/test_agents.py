@@ -75,7 +75,7 @@ class TestEveryAgent:
         (tmp_path / folder / agent).write_text(text)
         done = run(agent, action, file=tmp_path / folder / agent, cwd=AGENTS.parent)
         assert done.returncode == 1
-        assert done.stderr.splitlines()[-1] == "ModuleNotFoundError: No module named 'kvmha'"
+        assert done.stderr.splitlines()[-1].startswith("ModuleNotFoundError: No module named 'kvmha'")
 
 
 def test_every_parameter_of_a_guest_has_a_wrong_value_here(checkout):

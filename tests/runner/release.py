@@ -34,7 +34,7 @@ STORIES = {
 
 DEBIAN_TESTING = "debian-testing"
 
-PYTHONS = {f"python-{version}": version for version in ("3.9", "3.10", "3.12", "3.13", "3.14")}
+PYTHONS = {f"python-{version}": version for version in ("3.9", "3.10", "3.12", "3.13", "3.14", "3.15")}
 """The parts with the quick tests on each other Python. On 3.11, that of Debian 12, they are in ``simulation``."""
 
 ON_VAGRANT = {
