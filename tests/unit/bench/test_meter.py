@@ -107,6 +107,10 @@ def test_the_meter_itself_does_not_count_as_memory():
 
 
 def test_memory_together_is_that_of_processes_that_live_at_the_same_time():
-    one = "import os, sys; block = bytearray(30 << 20); os.spawnv(os.P_WAIT, '/bin/sleep', ['sleep', '0'])"
-    both = measure("/bin/sh", "-c", 'python3 -c "$1" & python3 -c "$1"; wait', "sh", one, how="counted")
+    fill = "import os, select; block = bytearray(30 << 20)"
+    # The writer keeps its memory until the reader has ended, and the reader ends only once the writer has its memory.
+    writer = f"{fill}; print(flush=True); pipe = select.poll(); pipe.register(1, select.POLLERR); pipe.poll()"
+    reader = f"{fill}; input(); os._exit(0)"
+    both = measure("/bin/sh", "-c", 'python3 -c "$1" | python3 -c "$2"', "sh", writer, reader, how="counted")
+    assert (both["rc"], both["is_killed"]) == (0, False)
     assert both["together_kib"] > 1.5 * both["largest_kib"]
