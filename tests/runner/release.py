@@ -34,8 +34,11 @@ STORIES = {
 
 DEBIAN_TESTING = "debian-testing"
 
-PYTHONS = {f"python-{version}": version for version in ("3.9", "3.10", "3.12", "3.13", "3.14", "3.15")}
-"""The parts with the quick tests on each other Python. On 3.11, that of Debian 12, they are in ``simulation``."""
+PYTHONS = {f"python-{version}": version for version in ("3.9", "3.12", "3.13", "3.14", "3.15")}
+"""The parts with the quick tests on other Pythons. On 3.11, that of Debian 12, they are in ``simulation``.
+
+3.10 does not fit into the four hours, and no supported system has it: ./dev test --python 3.10 runs it.
+"""
 
 ON_VAGRANT = {
     "vagrant": ("tests/lab/drbd/test_vagrant_drill.py", "tests/lab/drbd/test_under_kvm.py"),

@@ -10,7 +10,7 @@ import pytest
 from tests.runner import changes, parts, plans, release
 
 HOUR_S = 3600
-QUICK_S = 10 * 60
+QUICK_S = 12 * 60
 VERSIONS = [release.DEBIAN_TESTING, *release.PYTHONS]
 
 
@@ -53,9 +53,9 @@ def test_no_result_stands_after_a_failure_or_from_another_history(tested, checko
     assert list_due(tested, checkout) == ["pair"]
 
 
-def test_each_python_that_the_package_accepts_has_its_part(checkout):
+def test_each_python_that_the_package_accepts_has_its_part_but_3_10(checkout):
     oldest = re.search(r"python_requires = >=3\.(\d+)", (checkout / "setup.cfg").read_text())
-    assert {*release.PYTHONS.values(), "3.11"} == {f"3.{minor}" for minor in range(int(oldest[1]), 16)}
+    assert {*release.PYTHONS.values(), "3.10", "3.11"} == {f"3.{minor}" for minor in range(int(oldest[1]), 16)}
     install, quick = plans.list_stages(release.plan_part("python-3.9", []))
     assert (install.argv, install.is_unprivileged) == (("./dev", "python", "3.9"), False)
     assert (quick.argv[:4], quick.is_unprivileged) == (("./dev", "test", "--python", "3.9"), True)
