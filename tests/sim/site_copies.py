@@ -67,7 +67,7 @@ class History:
         self.last = {site: 0}
         self.counting = site
         self.stated = {}
-        """By site, from when on its writes were stated as lost."""
+        """By site, from when on its writes were stated as lost; the newest statement is last."""
         self.may_run_twice = False
         self.dropped = []
         """The last states of copies that do not go on: a protected backup must have each."""
@@ -86,7 +86,7 @@ class History:
     def note_loss(self, line, since):
         """Keep what a printed line has stated. If it names a site, it does not cover the writes of the other one."""
         site = match[1] if (match := LOSER.search(line)) else ANY_SITE
-        self.stated[site] = min(since, self.stated.get(site, math.inf))
+        self.stated[site] = min(since, self.stated.pop(site, math.inf))
 
     def find_lost_since(self):
         """Return from when on the writes that count were stated as lost."""
@@ -106,10 +106,15 @@ class History:
             more = "" if lost_since == math.inf else f", {lost_since - lacking[-1].at:.0f} s more than stated"
             return f"without {len(lacking)} writes at {self.counting}{more}"
         if lacking:
-            self.stated.pop(self.counting, None)
-            self.stated.pop(ANY_SITE, None)
+            self._spend_statements()
         self.counting = site
         return ""
+
+    def _spend_statements(self):
+        """Forget what was stated of the writes that count, and each older statement, which that has overruled."""
+        while self.counting in self.stated or ANY_SITE in self.stated:
+            oldest = next(iter(self.stated))
+            del self.stated[oldest]
 
 
 class Copies(Guests):
