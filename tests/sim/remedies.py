@@ -188,7 +188,8 @@ def type_remedy(world, remedy, printed_on):
     world.note(line)
     is_split = any(each.is_up and each.is_cut_off for each in world.nodes.values())
     is_rebooting = bool(world.nodes[node].part(Systemd).ending)
-    has_dead_member = any(not world.nodes[name].is_up for name in world.nodes[node].part(Corosync).members)
+    members = (world.nodes[name] for name in world.nodes[node].part(Corosync).members)
+    has_lost_member = any(not world.can_reach(world.nodes[node], each, "corosync") for each in members)
     process = world.start(node, *remedy.words)
     process.has_terminal = True
     done = world.finish(process)
@@ -205,8 +206,8 @@ def type_remedy(world, remedy, printed_on):
         raise HiddenFaultError("the fencing after a split")
     if is_rebooting and (done.rc == 1 or (done.rc and not _is_in_cluster(world.nodes[node]))):
         raise HiddenFaultError("the reboot of its own host")
-    if done.rc == 1 and has_dead_member and "has lost contact with a node" in done.err:
-        raise HiddenFaultError("a death that corosync had not noticed yet")
+    if done.rc == 1 and has_lost_member and "has lost contact with a node" in done.err:
+        raise HiddenFaultError("a death or a split that corosync had not noticed yet")
     without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
     is_alone = world.nodes[node].is_cut_off or not world.nodes[node].has_uplink
     unreached = world.nodes if is_alone else [*without_uplink, *_list_behind_cut_line(world, node)]
