@@ -12,12 +12,17 @@ from kvmha.policy.backup_records import is_past
 from kvmha.record import Record
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Collection, Iterable, Mapping, Sequence
 
 # Why a snapshot was made.
 TIMER = "timer"
 BACKUP = "backup"
 MANUAL = "manual"
+UNDO = "undo"
+"""It has the state before a restore, which may be the only copy of that."""
+
+UNDO_DAYS = 3
+UNDO_KEPT_S = UNDO_DAYS * 86_400
 
 # In a pool that is fuller, no snapshot is made; and snapshots are removed.
 CREATE_LIMIT_PERCENT = 80
@@ -133,6 +138,17 @@ def choose_expired(snapshots: Sequence[DiskSnapshot], keep: int | None, *, now: 
     return expired
 
 
+def choose_expired_undos(
+    snapshots: Iterable[DiskSnapshot], needed: Collection[str], *, now: float
+) -> list[DiskSnapshot]:
+    """Return the states before restores that have had their time, except those that an unfinished restore needs."""
+    return [
+        snapshot
+        for snapshot in snapshots
+        if snapshot.kind == UNDO and snapshot.id not in needed and now - snapshot.at > UNDO_KEPT_S
+    ]
+
+
 def order_for_removal(snapshots: Iterable[DiskSnapshot]) -> list[DiskSnapshot]:
     """Return snapshots in the order in which they make room: the oldest first, and those of people last."""
-    return sorted(snapshots, key=lambda snapshot: (snapshot.kind == MANUAL, snapshot.at))
+    return sorted(snapshots, key=lambda snapshot: (snapshot.kind in (MANUAL, UNDO), snapshot.at))
