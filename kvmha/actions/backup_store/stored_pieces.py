@@ -35,7 +35,7 @@ ON_DISK = "/var/tmp"
 IN_MEMORY = "/dev/shm"
 
 LARGEST = {ON_DISK: 4 << 30, IN_MEMORY: 128 << 20}
-"""Bytes of a batch. Two of them take at most half of what is free."""
+"""Bytes of a batch, unless one piece has more. Two of them take at most half of what is free."""
 
 SCRATCH = "kvmha-restore-pieces-"
 
@@ -115,7 +115,8 @@ class PieceReader:
     def count_batch(self) -> int:
         """Return the pieces that a batch has room for. Raises UserError if there is room for none."""
         free = shutil.disk_usage(self._place).free
-        count = min(LARGEST.get(self._place, LARGEST[ON_DISK]), free // 4) // self._size
+        largest = max(LARGEST.get(self._place, LARGEST[ON_DISK]), self._size)
+        count = min(largest, free // 4) // self._size
         if not count:
             raise UserError(
                 about(self._place, f"{free >> 20} MiB are free (a restore needs {4 * self._size >> 20} MiB)")

@@ -34,6 +34,9 @@ END_LIMIT = 2.0
 STEP = 256 << 10
 """Bytes that are compared, and written if they differ."""
 
+LARGEST_REQUEST = 32 << 20
+"""Bytes that QEMU reads or writes at a time. The pieces of a disk over 2 TiB are larger."""
+
 
 class ImageError(CommandError):
     """The image cannot be opened, read or written."""
@@ -62,7 +65,10 @@ class OpenImage:
             raise ImageError(error.string) from None
 
     def read(self, size: int, offset: int) -> bytes:
-        """Return so many bytes from an offset on; at most 32 MiB."""
+        """Return so many bytes from an offset on."""
+        if size > LARGEST_REQUEST:
+            starts = range(0, size, LARGEST_REQUEST)
+            return b"".join(self.read(min(LARGEST_REQUEST, size - at), offset + at) for at in starts)
         with self._errors():
             return self._handle.pread(size, offset)  # type: ignore[no-any-return]
 
@@ -79,7 +85,7 @@ class OpenImage:
         old = bytes(len(data)) if is_empty else self.read(len(data), offset)
         steps = [at for at in range(0, len(data), STEP) if old[at : at + STEP] != data[at : at + STEP]]
         with self._errors():
-            if len(steps) * STEP >= len(data):
+            if len(data) <= min(len(steps) * STEP, LARGEST_REQUEST):
                 self._handle.pwrite(data, offset)
                 return
             for at in steps:

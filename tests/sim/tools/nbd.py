@@ -18,6 +18,9 @@ from tests.sim.tools.images import CLUSTER, RESIZE, ImageError, list_clusters, o
 ALLOCATION = "base:allocation"
 BITMAP = "qemu:dirty-bitmap:"
 
+LARGEST_DATA = 32 << 20
+"""Bytes of a read or write; for other requests NBD has 32 bits."""
+
 
 class Socket(Entry):
     """Where a server listens."""
@@ -133,6 +136,11 @@ class Error(Exception):
         self.string = string
 
 
+def _check_count(count, largest=(1 << 32) - 1):
+    if count > largest:
+        raise ImageError("command failed: Invalid argument")
+
+
 def _call(method):
     def call(self, *arguments):
         self._process.world.check_alive()
@@ -171,6 +179,7 @@ class Handle:
 
     @_call
     def block_status(self, count, offset, add):
+        _check_count(count)
         image = self._connection.image
         end = offset + count
         for name in filter(self.can_meta_context, self._contexts):
@@ -192,6 +201,7 @@ class Handle:
 
     @_call
     def pread(self, count, offset):
+        _check_count(count, LARGEST_DATA)
         if offset + count > self._size:
             raise ImageError("request out of bounds: Invalid argument")
         return bytearray(self._connection.image.read(offset, count))
@@ -209,10 +219,12 @@ class Handle:
 
     @_call
     def pwrite(self, data, offset):
+        _check_count(len(data), LARGEST_DATA)
         self._begin_write(offset).write(offset, data)
 
     @_call
     def zero(self, count, offset):
+        _check_count(count)
         self._begin_write(offset).copy_from({}, offset, offset + count)
 
     @_call
