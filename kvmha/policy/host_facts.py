@@ -162,6 +162,8 @@ class ReplicaDisk(Record):
     thin_pool: str = ""
     chunk_size: int = 0
     """Of that thin pool, if it is in one."""
+    has_foreign_snapshot: bool = False
+    """Another program has reserved a snapshot of that pool's metadata."""
 
 
 class HostFacts(Record):

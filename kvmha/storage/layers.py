@@ -1,6 +1,7 @@
 """Reach a disk outside of its guest, through the same layers as the guest: volume, slice, encryption, format, chain.
 
-Invariant: what cannot be reached that way is refused before a byte of it is read or written.
+Invariants: what cannot be reached that way is refused before a byte of it is read or written. What is given for
+writing changes only where it is written, so a writer may skip zeros and equal blocks.
 """
 
 from __future__ import annotations
@@ -11,8 +12,10 @@ import tempfile
 from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
+from kvmha.remedy import advise, with_remedy
 from kvmha.storage.disks import read_chain
 from kvmha.storage.guest_user import launcher_for
+from kvmha.tools.block import block_device, thin_pools
 from kvmha.tools.domain.disks import Disk, Image, Secret
 from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.start_objects import POOL_LIMIT, StartObjects, secret_path
@@ -67,6 +70,10 @@ def reach(host: Host, disk: Disk, *, write: bool) -> Iterator[BlockAccess]:
     secrets = tuple(dict.fromkeys(each for image in disk.images for each in (image.key, image.password) if each))
     # QEMU's drivers for files and for devices each refuse the other.
     image, *chain = (each.replace(kind=plain_disk(host, each.path).image.kind) for each in disk.images)
+    # Other formats, and encryption, count on no zeros of the device.
+    is_raw_device = image.kind == "block" and image.image_format == "raw" and not image.encryption
+    if write and is_raw_device and (error := find_zeroing_error(host, image.path)):
+        raise LayerError(error)
     with contextlib.ExitStack() as stack:
         yield BlockAccess(
             options=qemu_block.format_options(disk.replace(image=image, chain=tuple(chain)), secrets),
@@ -74,6 +81,15 @@ def reach(host: Host, disk: Disk, *, write: bool) -> Iterator[BlockAccess]:
             launcher=launcher_for(host, disk.path, write=write) if disk.path else (),
             is_device=image.kind == "block",
         )
+
+
+def find_zeroing_error(host: Host, path: str) -> str:
+    """Return why a write to a device would change the zeros beside it; or nothing. Raises CommandError, OSError."""
+    name = block_device.name_of_number(host, host.device_number(path))
+    for pool in thin_pools.query_without_zeroing(host, [name]):
+        problem = f"thin pool {pool} does not zero its blocks, so the disk would get old data of other volumes"
+        return with_remedy(problem, "run " + advise(" ".join(thin_pools.zeroing_argv(pool))))
+    return ""
 
 
 def _is_device(host: Host, path: str) -> bool:

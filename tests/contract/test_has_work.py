@@ -17,6 +17,7 @@ from kvmha.host import Host
 from kvmha.policy import backup_records, disk_snapshots, pool_state
 from kvmha.policy.guest import NO_ROOM_MARK
 from kvmha.policy.pool_state import PoolProblem, PoolSample
+from kvmha.tools.block import lvm
 from kvmha.tools.pacemaker import cib, first_cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, shutdown_hold, ups_drain
 from kvmha.tools.systemd import timer_rest
@@ -274,6 +275,35 @@ def test_the_watch_sees_a_thin_pool_that_is_tight(node, numbers, is_named):
     assert node.list_started(["watch"]) == ["watch"]
     seen = (node.folder / "run/kvmha/watch.seen").read_text().splitlines()
     assert ("60" in seen, "vg0-pool-tpool:" in seen) == (True, is_named)
+
+
+def test_the_watch_sees_a_metadata_snapshot_and_a_thin_pool_that_stops_zeroing(node):
+    seen = set()
+
+    def is_new():
+        node.list_started(["watch"])
+        before = len(seen)
+        seen.add((node.folder / "run/kvmha/watch.seen").read_text())
+        return len(seen) > before
+
+    def answer(used, root, features):
+        status = f"p-tpool: 0 12800 thin-pool 3 1/100 {used}/100 {root} rw discard_passdown queue_if_no_space - 1"
+        table = f"p-tpool: 0 12800 thin-pool 253:0 253:1 128 0 {features}"
+        node.answer(dmsetup=f"[ $1 = status ] && echo '{status}' || echo '{table}'")
+
+    node.put("/sys/module/dm_thin_pool/parameters/no_space_timeout", "0\n")
+    answer(1, "-", "0")
+    assert is_new()
+    answer(2, "-", "0")
+    assert not is_new()
+    node.put(f"{lvm.METADATA_MARKS}/p", "")
+    assert is_new()
+    answer(2, "17", "0")
+    assert is_new()
+    answer(2, "17", "1 skip_block_zeroing")
+    assert is_new()
+    node.put("/sys/class/block/drbd100/slaves/dm-4", "")
+    assert is_new()
 
 
 def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):

@@ -24,11 +24,14 @@ def gather_replica_disks(host: Host, conf: str) -> tuple[ReplicaDisk, ...]:
     has_volumes = any(block_device.read_volume_group(host, name) for name in names.values())
     pools = {each.device_number: each.pool.name for each in lvm.query_thin_volumes(host)} if has_volumes else {}
     layouts = thin_pools.query_layouts(host) if pools else {}
+    held = lvm.query_foreign_snapshots(host) if pools else []
     disks = []
     for resource, name in names.items():
         disk = ReplicaDisk(resource=resource, sector_size=block_device.read_sector_size(host, name))
         pool = pools.get(numbers[resource], "")
-        disks.append(disk.replace(thin_pool=pool, chunk_size=layouts[pool].chunk_size) if pool in layouts else disk)
+        if pool in layouts:
+            disk = disk.replace(thin_pool=pool, chunk_size=layouts[pool].chunk_size, has_foreign_snapshot=pool in held)
+        disks.append(disk)
     return tuple(disks)
 
 

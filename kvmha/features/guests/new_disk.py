@@ -18,7 +18,7 @@ from kvmha.nodes import own_name
 from kvmha.policy.units import GIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise
-from kvmha.storage import guest_user
+from kvmha.storage import guest_user, layers
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools.drbd import commands
 from kvmha.tools.qemu import qemu_img
@@ -99,6 +99,8 @@ def find_disk(
         refuse_larger_image(new, needed, closed_size)
     else:
         disk = _check_disk(host, new, path, needed, is_overwritten)
+    if not disk.is_file and (error := layers.find_zeroing_error(host, path)):
+        raise UserError(about(new.name, f"disk: {path}: {error}"))
     return disk.replace(source=image, resource=replicated)
 
 

@@ -74,6 +74,11 @@ def read_volume_group(host: Host, name: str) -> str:
     return uuid[len("LVM-") :][:32] if uuid.startswith("LVM-") else ""
 
 
+def read_mapped_name(host: Host, name: str) -> str:
+    """Return what the device mapper calls a device; empty for any other."""
+    return _read(host, f"{BLOCK}/{name}/dm/name")
+
+
 def read_wwid(host: Host, name: str) -> str:
     """Return what identifies a SCSI disk on every host, as the kernel read it when it found the disk."""
     return _read(host, f"{BLOCK}/{name}/device/wwid")

@@ -5,6 +5,10 @@ from __future__ import annotations
 _COLUMNS = ("dmsetup", "info", "--columns", "--noheadings", "--options")
 
 THIN_POOLS_ARGV = ("dmsetup", "status", "--noflush", "--target", "thin-pool")
+THIN_TABLES_ARGV = ("dmsetup", "table", "--target", "thin-pool")
+
+POOL_SUFFIX = "-tpool"
+"""Of the device that LVM makes for a thin pool with volumes."""
 
 
 def parse_full_thin_pools(text: str) -> list[str]:
@@ -22,6 +26,28 @@ def parse_full_thin_pools(text: str) -> list[str]:
         if words[7] == "out_of_data_space" or (words[7] == "ro" and int(used) >= int(total) * 0.9):
             full.append(name)
     return full
+
+
+def parse_metadata_snapshots(text: str) -> dict[str, bool]:
+    """Return by device whether a thin pool has a snapshot of its metadata: the ROOT of such a line."""
+    lines = (line.partition(": ") for line in text.splitlines())
+    return {name: words[6] != "-" for name, _, rest in lines if len(words := rest.split()) >= 8}
+
+
+def parse_pools_without_zeroing(text: str) -> list[str]:
+    """Return the devices, in the answer to THIN_TABLES_ARGV, whose new chunks keep the bytes of their last owner."""
+    lines = (line.partition(": ") for line in text.splitlines())
+    return [name for name, _, table in lines if "skip_block_zeroing" in table.split()]
+
+
+def name_pool_device(pool: str) -> str:
+    """Return the device of a thin pool of LVM, such as vg0-pool-tpool for vg0/pool."""
+    return pool.replace("-", "--").replace("/", "-") + POOL_SUFFIX
+
+
+def name_pool(device: str) -> str:
+    """Return the reverse."""
+    return "-".join(part.replace("-", "/") for part in device.removesuffix(POOL_SUFFIX).split("--"))
 
 
 def identify_argv(path: str) -> tuple[str, ...]:

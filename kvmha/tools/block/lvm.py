@@ -11,6 +11,7 @@ from xml.etree import ElementTree
 
 from kvmha.host import CommandError
 from kvmha.record import Record
+from kvmha.tools.block import dmsetup
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -33,7 +34,10 @@ UNDISTURBED = ("setsid", "--wait", "ionice", "--class", "best-effort")
 METADATA_LOCK = "/run/kvmha/thin-metadata.lock"
 
 METADATA_MARKS = "/var/lib/kvmha/thin-metadata"
-"""Has a file for each pool whose metadata snapshot is ours. A pool has only one, and keeps it through a power cut."""
+"""Has a file for each pool whose metadata snapshot is ours. A pool has only one, and keeps it through a power cut.
+
+Until it is released, the pool frees no block that was in use when it was made.
+"""
 
 FAULTY_DELTA = re.compile(r"\b1\.0\.[0-5]\b")
 """Versions of thin_delta that can take a changed block for the same (fixed in thin-provisioning-tools 1.0.6)."""
@@ -271,8 +275,9 @@ def parse_delta(xml: str, size: int) -> Delta:
 @contextlib.contextmanager
 def _metadata_snapshot(host: Host, pool: ThinPool) -> Iterator[None]:
     """Keep a copy of the pool's metadata that does not change. Raises CommandError if another program has one."""
-    message = ("dmsetup", "message", f"{pool.device}-tpool", "0")
-    mark = f"{METADATA_MARKS}/{pool.device.rpartition('/')[2]}"
+    name = pool.device.rpartition("/")[2]
+    message = _message_argv(name)
+    mark = f"{METADATA_MARKS}/{name}"
     in_use = f"cannot read the metadata of the thin pool {pool.name}: in use by another program"
     lock = host.lock(METADATA_LOCK, timeout=DELTA_TIMEOUT_S)
     if lock is None:
@@ -291,3 +296,46 @@ def _metadata_snapshot(host: Host, pool: ThinPool) -> Iterator[None]:
             host.remove(mark)
     finally:
         host.unlock(lock)
+
+
+def release_metadata_snapshots(host: Host) -> list[str] | None:
+    """Release those that a killed command or a power cut has left, and return their pools. Raises CommandError.
+
+    None while a command is at work. A pool that is not active keeps its mark.
+    """
+    if not host.list_names(METADATA_MARKS):
+        return []
+    lock = host.lock(METADATA_LOCK, timeout=0.0)
+    if lock is None:
+        return None
+    try:
+        released = []
+        marks = host.list_names(METADATA_MARKS)
+        for device, has_snapshot in _query_metadata_snapshots(host).items():
+            name = device.removesuffix(dmsetup.POOL_SUFFIX)
+            if name not in marks:
+                continue
+            if has_snapshot:
+                host.run(*_message_argv(name), "release_metadata_snap", timeout=TIMEOUT_S)
+                released.append(dmsetup.name_pool(device))
+            host.remove(f"{METADATA_MARKS}/{name}")
+        return released
+    finally:
+        host.unlock(lock)
+
+
+def query_foreign_snapshots(host: Host) -> list[str]:
+    """Return the pools with a metadata snapshot of another program. Raises CommandError."""
+    before = host.list_names(METADATA_MARKS)
+    held = [device for device, has_snapshot in _query_metadata_snapshots(host).items() if has_snapshot]
+    # One of ours may have ended or begun meanwhile.
+    marks = {*before, *host.list_names(METADATA_MARKS)}
+    return [dmsetup.name_pool(device) for device in held if device.removesuffix(dmsetup.POOL_SUFFIX) not in marks]
+
+
+def _query_metadata_snapshots(host: Host) -> dict[str, bool]:
+    return dmsetup.parse_metadata_snapshots(host.run(*dmsetup.THIN_POOLS_ARGV, timeout=TIMEOUT_S).out)
+
+
+def _message_argv(name: str) -> tuple[str, ...]:
+    return ("dmsetup", "message", f"/dev/mapper/{name}{dmsetup.POOL_SUFFIX}", "0")

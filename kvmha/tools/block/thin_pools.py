@@ -13,6 +13,8 @@ from kvmha.record import Record
 from kvmha.tools.block import block_device, dmsetup, lvm
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from kvmha.host import Host
 
 # Seconds after which a full pool fails the writes that wait; with 0 never. It is read when a pool becomes full.
@@ -49,11 +51,29 @@ def query_spaces(host: Host, names: list[str]) -> dict[str, PoolSpace]:
     spaces = {}
     lines = {mapped: rest.split() for mapped, _, rest in (line.partition(": ") for line in text.splitlines())}
     for name in names:
-        mapped = f"{name.replace('-', '--').replace('/', '-')}-tpool"
+        mapped = dmsetup.name_pool_device(name)
         if len(words := lines.get(mapped, ())) >= 8:
             metadata, data = (Space(used=int(a), total=int(b)) for a, b in (word.split("/") for word in words[4:6]))
             spaces[name] = PoolSpace(data=data, metadata=metadata, is_full=mapped in full)
     return spaces
+
+
+def query_without_zeroing(host: Host, devices: Iterable[str]) -> list[str]:
+    """Return the pools that do not zero new chunks, anywhere below devices such as drbd100. Raises CommandError.
+
+    A volume reads as zeros where it has no chunk. In such a pool a write turns the rest of its chunk into old data.
+    """
+    below = (name for device in devices for name in block_device.walk_down(host, device))
+    mapped = {block_device.read_mapped_name(host, name) for name in below}
+    if not any(name.endswith(dmsetup.POOL_SUFFIX) for name in mapped):
+        return []
+    tables = host.run(*dmsetup.THIN_TABLES_ARGV, timeout=STATUS_TIMEOUT_S).out
+    return [dmsetup.name_pool(name) for name in dmsetup.parse_pools_without_zeroing(tables) if name in mapped]
+
+
+def zeroing_argv(name: str) -> tuple[str, ...]:
+    """Return the command that has a pool zero its new chunks, also while it is in use."""
+    return ("lvchange", "--zero", "y", name)
 
 
 def query_layouts(host: Host, group: str = "") -> dict[str, ThinLayout]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.sim.files import File
+from tests.sim.files import File, Link
 
 
 class LiveFile(File):
@@ -14,6 +14,19 @@ class LiveFile(File):
     @property
     def content(self):
         return self._describe().encode()
+
+
+def show_device(node, name, major, minor):
+    """Give a device its folder in /sys, and return that."""
+    folder = f"/sys/class/block/{name}"
+    node.files.make_folders(folder)
+    node.files.put(f"/sys/dev/block/{major}:{minor}", Link(f"../../class/block/{name}"))
+    return folder
+
+
+def hide_device(node, name, major, minor):
+    for path in (f"/sys/dev/block/{major}:{minor}", f"/sys/class/block/{name}"):
+        node.files.remove(path)
 
 
 def is_open(node, device):

@@ -7,7 +7,7 @@ import functools
 from tests.sim.files import Device
 from tests.sim.programs import Exit, NotPlayed, installed, program
 from tests.sim.tools import drbd_configuration, drbd_connection, drbd_order
-from tests.sim.tools.block_devices import LiveFile
+from tests.sim.tools.block_devices import LiveFile, hide_device, show_device
 from tests.sim.tools.drbd_metadata import Metadata, parse_dump
 from tests.sim.tools.drbd_replica import (
     CONSISTENT,
@@ -67,6 +67,7 @@ class Drbd:
         replica.minor = minor
         replica.device = self.node.files.put(f"/dev/drbd{minor}", DrbdDevice(MAJOR, minor, replica))
         self.node.files.put(f"/sys/block/drbd{minor}/stat", LiveFile(replica.format_statistics))
+        show_device(self.node, f"drbd{minor}", MAJOR, minor)
 
     def remove(self, replica):
         """Forget a resource; its metadata stay as they are."""
@@ -74,6 +75,7 @@ class Drbd:
         replica.peer = replica.net = None
         for path in (f"/dev/drbd{replica.minor}", f"/sys/block/drbd{replica.minor}"):
             self.node.files.remove(path)
+        hide_device(self.node, f"drbd{replica.minor}", MAJOR, replica.minor)
         del self.replicas[replica.name]
         self.node.world.changed()
 
@@ -167,6 +169,7 @@ def _attach(replica, resource):
     device = replica.node.files.find(own.disk)
     replica.holder = f"/sys/dev/block/{device.major}:{device.minor}/holders/drbd{own.minor}"
     replica.node.files.put(replica.holder, b"")
+    replica.node.files.put(f"/sys/class/block/drbd{own.minor}/slaves/dm-{device.minor}", b"")
     replica.lower, replica.metadata_disk, replica.disk_options = lower, metadata_disk, resource.options("disk")
     metadata.apply_activity_log()
     # A disk that has grown meanwhile is used when the peer is known to have grown too.
@@ -191,6 +194,7 @@ def _close_disks(replica):
         disk.is_attached = False
     if replica.lower:
         replica.node.files.remove(replica.holder)
+        replica.node.files.remove(f"/sys/class/block/drbd{replica.minor}/slaves")
     replica.metadata = replica.metadata_disk = None
 
 

@@ -5,14 +5,18 @@ from __future__ import annotations
 import errno
 import json
 
-from tests.sim.disk import Disk
+from tests.sim.disk import SECTOR, Disk
 from tests.sim.files import Device, Link, error
 from tests.sim.programs import Exit, NotPlayed, program
-from tests.sim.tools.block_devices import LiveFile, is_open
+from tests.sim.tools.block_devices import LiveFile, hide_device, is_open, show_device
 
 MAJOR = 253
 EXTENT = 4 << 20
 CHUNK = 64 << 10
+
+OLD_DATA = b"old data of another volume"
+
+POOL_MINORS = 1000
 
 FAILED = 5
 """The exit code of a command that LVM has understood and not carried out."""
@@ -25,6 +29,7 @@ class ThinPool:
         self.name = name
         self.size = size
         self.zeroes_blocks = True
+        self.chunk_size = CHUNK
         self.volumes = []
         self.last_block = 0
         self.metadata_snapshot = None
@@ -37,7 +42,9 @@ class ThinPool:
 
     @property
     def used(self):
-        return CHUNK * len({block for volume in self.volumes for block in volume.blocks.values()})
+        """A snapshot of the metadata keeps all blocks that it knows."""
+        maps = (*(volume.blocks for volume in self.volumes), *(self.metadata_snapshot or {}).values())
+        return self.chunk_size * len({block for blocks in maps for block in blocks.values()})
 
 
 class ThinVolume(Disk):
@@ -65,18 +72,24 @@ class ThinVolume(Disk):
         if offset + len(data) > self.size:
             raise error(errno.ENOSPC, self.name)
         super().write(offset, data)
-        self._allocate(range(offset // CHUNK, -(-(offset + len(data)) // CHUNK)))
+        self._allocate([(offset, offset + len(data))])
 
     def copy_from(self, records, start=0, end=None):
         before = self.records
         super().copy_from(records, start, end)
-        self._allocate(sorted({offset // CHUNK for offset, _record in before.items() ^ self.records.items()}))
+        self._allocate([(offset, offset + SECTOR) for offset, _record in before.items() ^ self.records.items()])
 
-    def _allocate(self, chunks):
-        is_growing = any(chunk not in self.blocks for chunk in chunks)
+    def _allocate(self, written):
+        """Give blocks to these starts and ends. Without zeroing, a new chunk has old data at its end."""
+        size = self.pool.chunk_size
+        chunks = sorted({chunk for start, end in written for chunk in range(start // size, -(-end // size))})
+        new = [chunk for chunk in chunks if chunk not in self.blocks]
         for chunk in chunks:
             self.blocks[chunk] = self.pool.last_block = self.pool.last_block + 1
-        if is_growing and self.pool.used > self.pool.size:
+        for last in () if self.pool.zeroes_blocks else ((chunk + 1) * size - SECTOR for chunk in new):
+            if not any(start <= last < end for start, end in written):
+                self.records[last] = OLD_DATA
+        if new and self.pool.used > self.pool.size:
             raise NotPlayed(f"{self.pool.name} is full")
 
 
@@ -94,9 +107,21 @@ class Lvm:
         self._show_pools()
 
     def _show_pools(self):
-        for minor, pool in enumerate(self.pools.values(), 1000):
-            sectors = LiveFile(pool.format_sector_size)
-            self.node.files.put(f"/sys/dev/block/{MAJOR}:{minor}/queue/logical_block_size", sectors)
+        for minor, pool in enumerate(self.pools.values(), POOL_MINORS):
+            self.node.files.make_folders("/sys/module/dm_thin_pool")
+            self._show_device(minor, pool, pool.name, "-tpool")
+
+    def _show_device(self, minor, pool, name, suffix=""):
+        """Return the folder that a pool or one of its volumes gets in /sys."""
+        files = self.node.files
+        folder = show_device(self.node, f"dm-{minor}", MAJOR, minor)
+        files.put(f"{folder}/queue/logical_block_size", LiveFile(pool.format_sector_size))
+        files.put(f"{folder}/dm/name", f"{mapper_name(name)}{suffix}\n")
+        files.put(f"{folder}/dm/uuid", f"LVM-{name.partition('/')[0]:0<64}\n")
+        return folder
+
+    def find_minor(self, pool):
+        return POOL_MINORS + list(self.pools).index(pool.name)
 
     def boot(self):
         self._show_pools()
@@ -116,11 +141,14 @@ class Lvm:
             volume.device = self.node.files.put(f"/dev/dm-{minor}", Device(MAJOR, minor, volume))
             for path in (mapper_path(volume.name), f"/dev/{volume.name}"):
                 self.node.files.put(path, Link(f"../dm-{minor}"))
+            folder = self._show_device(minor, volume.pool, volume.name)
+            self.node.files.put(f"{folder}/slaves/dm-{self.find_minor(volume.pool)}", b"")
 
     def deactivate(self, volume):
         if volume.device is not None:
             for path in (mapper_path(volume.name), f"/dev/{volume.name}", f"/dev/dm-{volume.device.minor}"):
                 self.node.files.remove(path)
+            hide_device(self.node, f"dm-{volume.device.minor}", MAJOR, volume.device.minor)
             volume.device = None
 
     def refuse_open(self, volume):
@@ -153,8 +181,12 @@ class Lvm:
             raise Exit(FAILED, "\n".join(messages))
 
 
+def mapper_name(name):
+    return name.replace("-", "--").replace("/", "-")
+
+
 def mapper_path(name):
-    return "/dev/mapper/" + name.replace("-", "--").replace("/", "-")
+    return f"/dev/mapper/{mapper_name(name)}"
 
 
 def _parse(process, flags=(), with_value=()):
@@ -192,14 +224,15 @@ def _describe(lvm, name):
         return row | {
             "segtype": "thin-pool", "lv_size": pool.size, "data_percent": _format_percent(pool.used, pool.size),
             "metadata_percent": "10.00", "zero": int(pool.zeroes_blocks), "pool_lv": "", "origin": "", "thin_id": "",
-            "lv_tags": "", "lv_kernel_major": MAJOR, "lv_kernel_minor": 1000 + list(lvm.pools).index(name),
-            "chunk_size": CHUNK,
+            "lv_tags": "", "lv_kernel_major": MAJOR, "lv_kernel_minor": lvm.find_minor(pool),
+            "chunk_size": pool.chunk_size,
         }  # fmt: skip
     volume = lvm.volumes[name]
     device = volume.device
+    used = volume.pool.chunk_size * len(volume.blocks)
     return row | {
         "segtype": "thin", "lv_size": volume.size, "metadata_percent": "", "zero": int(volume.pool.zeroes_blocks),
-        "data_percent": _format_percent(CHUNK * len(volume.blocks), volume.size) if device else "",
+        "data_percent": _format_percent(used, volume.size) if device else "",
         "pool_lv": volume.pool.name.partition("/")[2], "origin": volume.origin.partition("/")[2],
         "chunk_size": 0, "thin_id": volume.thin_id, "lv_tags": ",".join(sorted(volume.tags)),
         "lv_kernel_major": MAJOR if device else -1, "lv_kernel_minor": device.minor if device else -1,
@@ -275,7 +308,12 @@ def lvcreate(process):
 
 @program("lvchange")
 def lvchange(process):
-    lvm, options, names = _parse(process, ("--ignoreactivationskip",), ("--activate", "--addtag", "--deltag"))
+    lvm, options, names = _parse(process, ("--ignoreactivationskip",), ("--activate", "--addtag", "--deltag", "--zero"))
+    if "--zero" in options:
+        (name,) = names
+        lvm.pools[name].zeroes_blocks = options["--zero"] == ["y"]
+        process.world.changed()
+        return
 
     def change(volume):
         volume.tags = volume.tags.union(options.get("--addtag", ())).difference(options.get("--deltag", ()))
@@ -329,17 +367,31 @@ def _find_pool(process, path, suffix):
 
 def _format_status(pool):
     """Return the kernel's line for a pool. The real one is out of space only once a write has found none."""
-    used = pool.used // CHUNK
-    total = pool.size // CHUNK
+    used = pool.used // pool.chunk_size
+    total = pool.size // pool.chunk_size
     mode = "rw" if used < total else "out_of_data_space"
-    numbers = f"0 {pool.size // 512} thin-pool 1 102/1024 {used}/{total} - {mode}"
-    return f"{mapper_path(pool.name).rpartition('/')[2]}-tpool: {numbers} no_discard_passdown queue_if_no_space - 256\n"
+    root = "-" if pool.metadata_snapshot is None else "17"
+    return f"1 102/1024 {used}/{total} {root} {mode} no_discard_passdown queue_if_no_space - 256"
+
+
+def _format_table(pool):
+    features = "0" if pool.zeroes_blocks else "1 skip_block_zeroing"
+    return f"{MAJOR}:2000 {MAJOR}:2001 {pool.chunk_size // SECTOR} 0 {features} "
+
+
+POOL_LINES = {
+    ("status", "--noflush", "--target", "thin-pool"): _format_status,
+    ("table", "--target", "thin-pool"): _format_table,
+}
 
 
 @program("dmsetup")
 def dmsetup(process):
-    if process.argv[1:] == ("status", "--noflush", "--target", "thin-pool"):
-        return "".join(_format_status(pool) for pool in process.node.part(Lvm).pools.values() if pool.has_status)
+    if describe := POOL_LINES.get(process.argv[1:]):
+        pools = (pool for pool in process.node.part(Lvm).pools.values() if pool.has_status)
+        return "".join(
+            f"{mapper_name(pool.name)}-tpool: 0 {pool.size // SECTOR} thin-pool {describe(pool)}\n" for pool in pools
+        )
     if process.argv[1] != "message" or process.argv[-1] not in ("reserve_metadata_snap", "release_metadata_snap"):
         raise NotPlayed(process.argv)
     path = process.argv[2]
@@ -358,7 +410,8 @@ def thin_delta(process):
     if process.argv[1:] == ("--version",):
         return "0.9.0\n"
     _lvm, options, (path,) = _parse(process, ("--metadata-snap",), ("--snap1", "--snap2"))
-    snapshot = _find_pool(process, path, "_tmeta").metadata_snapshot
+    pool = _find_pool(process, path, "_tmeta")
+    snapshot = pool.metadata_snapshot
     if snapshot is None:
         raise Exit(1, "no current metadata snap")
     left, right = (snapshot[int(options[option][0])] for option in ("--snap1", "--snap2"))
@@ -371,7 +424,7 @@ def thin_delta(process):
         else:
             runs.append([kind, chunk, 1])
     parts = "".join(f'<{kind} begin="{begin}" length="{length}"/>\n' for kind, begin, length in runs)
-    return f'<superblock data_block_size="{CHUNK // 512}">\n<diff>\n{parts}</diff>\n</superblock>\n'
+    return f'<superblock data_block_size="{pool.chunk_size // SECTOR}">\n<diff>\n{parts}</diff>\n</superblock>\n'
 
 
 @program("thin_check")

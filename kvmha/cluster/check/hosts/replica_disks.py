@@ -1,4 +1,4 @@
-"""Rules about what is below DRBD: the sectors of its disks, the chunks of their thin pools, and SELinux's labels."""
+"""Rules about what is below DRBD: the sectors of its disks, their thin pools, and SELinux's labels."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from kvmha.cluster.check.hosts.host_rule import known_hosts
 from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, Unknown
 from kvmha.policy import thin_layout
 from kvmha.remedy import advise_step
+from kvmha.tools.block import dmsetup
 from kvmha.tools.linux import security_modules
 
 if TYPE_CHECKING:
@@ -43,6 +44,18 @@ def _check_chunks(facts: Facts) -> Iterator[RuleResult]:
                     chain=f"{size >> 10} KiB; expected {thin_layout.LARGEST_GOOD_CHUNK >> 10} KiB at most",
                     by_hand=("a pool keeps its chunks: make a new one as in docs/disks.md, and kvmha disk move to it",),
                 )
+
+
+def _check_metadata_snapshots(facts: Facts) -> Iterator[RuleResult]:
+    for node, host in known_hosts(facts, "replica_disks"):
+        for pool in sorted({disk.thin_pool for disk in host.replica_disks or () if disk.has_foreign_snapshot}):
+            release = f"dmsetup message /dev/mapper/{dmsetup.name_pool_device(pool)} 0 release_metadata_snap"
+            yield Problem(
+                subject=node,
+                message=f"{pool} has a metadata snapshot of another program: it frees no blocks, and backups read all",
+                chain="dmsetup status shows a held metadata root; release it once that program has ended",
+                by_hand=(advise_step(release, node=node),),
+            )
 
 
 def _check_labels(facts: Facts) -> Iterator[RuleResult]:
@@ -90,5 +103,14 @@ RULES = (
         find=_check_chunks,
         looks_at="The chunks of the thin pools below DRBD.",
         why="By itself LVM gives a pool of 8 TB chunks of 4 MiB, which each first write has to fill with zeros.",
+    ),
+    Rule(
+        id="thin-metadata-snapshot",
+        severity=WARNING,
+        area=AREA,
+        needs=(NODES,),
+        find=_check_metadata_snapshots,
+        looks_at="Foreign metadata snapshots of the thin pools below DRBD.",
+        why="One outlasts a reboot, and keeps its pool from freeing blocks.",
     ),
 )

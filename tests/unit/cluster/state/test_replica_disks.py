@@ -6,7 +6,7 @@ import json
 
 from kvmha.cluster.state.replica_disks import gather_replica_disks
 from kvmha.policy.host_facts import ReplicaDisk
-from kvmha.tools.block import lvm, thin_pools
+from kvmha.tools.block import dmsetup, lvm, thin_pools
 from tests.fakes import FakeHost
 
 CONF = """\
@@ -35,6 +35,7 @@ def test_each_resource_of_this_host_has_the_sectors_and_chunks_of_its_own_disk()
     host.commands = dict.fromkeys((lvm.LIST_ARGV, thin_pools.LAYOUTS_ARGV), json.dumps({"report": [{"lv": ROWS}]}))
     host.commands["drbdadm", "sh-ll-dev", "a"] = "/dev/sda1\n"
     host.commands["cat", "/sys/dev/block/253:3/queue/logical_block_size"] = "512\n"
+    host.commands[dmsetup.THIN_POOLS_ARGV] = "vg0-pool-tpool: 0 8192 thin-pool 1 9/99 0/1 - rw discard_passdown\n"
     assert gather_replica_disks(host, CONF) == (
         ReplicaDisk(resource="a", sector_size=4096),
         ReplicaDisk(resource="b", sector_size=512, thin_pool="vg0/pool", chunk_size=4 << 20),
