@@ -97,7 +97,7 @@ def return_guests(args: argparse.Namespace, host: Host) -> int:
     """Have guests run at their home again."""
     from kvmha.features.site import guest_moves
 
-    request = _make_request(args)
+    request = _make_request(args).replace(is_overridden=args.override)
     if args.lost and args.keep == STANDBY:
         raise UserError(
             f"--keep {STANDBY}: cannot be used with --lost, which always uses the newest backup of the standby site"

@@ -1726,6 +1726,14 @@ way-back-started-by-hand:
   tests:
     - sim/test_sites_twice.py::test_what_a_guest_writes_that_was_started_after_it_was_given_up_comes_home
 
+way-back-definition:
+  harm: what was changed in a guest's definition at the standby site is dropped unasked
+  file: features/site/way_back.py
+  text: 'if lines and not is_overridden:'
+  instead: 'if False:'
+  tests:
+    - sim/test_sites_definition.py::test_the_way_back_is_refused_for_a_change_of_the_definition_until_it_is_overridden
+
 restore-asks-standby:
   harm: a restore starts a guest that the standby runs
   file: features/site/watch.py

@@ -137,6 +137,9 @@ def _add_switch(verbs: Any) -> None:
         help="the site whose data the guests continue with; the other site keeps its own data in a protected "
         "backup (default: the standby site, unless the home site has taken the guests back with --lost)",
     )
+    back.add_argument(
+        "--override", action="store_true", help="continue although changes of a definition do not come back"
+    )
     back.set_defaults(handler=run_late("site_switch.return_guests"))
     for parser in (switch, back):
         parser.add_argument("guests", metavar="GUEST", nargs="*", help="the guests, in this order")

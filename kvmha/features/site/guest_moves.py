@@ -60,6 +60,8 @@ class MoveRequest(Record):
     wait_s: float
     is_lost: bool
     is_dry_run: bool
+    is_overridden: bool = False
+    """On the way back, changes of a definition may be lost."""
 
 
 class MoveResult(Record):
@@ -102,7 +104,7 @@ def return_guests(host: Host, request: MoveRequest, keep: str, operator: Operato
         else:
             standby = open_standby(host, operator.say)
             link = link_to_home(standby)
-            guests = way_back.check_back(standby, link, request.guests, keep)
+            guests = way_back.check_back(standby, link, request.guests, keep, is_overridden=request.is_overridden)
             move = functools.partial(way_back.return_guest, standby, link, wait_s=request.wait_s, keep=keep)
             remedy = "kvmha site switch {} runs it at this site".format
             result = _move_each(operation, operator, guests, move, link.other, remedy)

@@ -14,7 +14,7 @@ from kvmha.actions.backup_store import catalog, differences
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.actions.backup_store.stored_guest import read_priority
 from kvmha.errors import UserError
-from kvmha.features.site import double_run, pull, replica_files, switch
+from kvmha.features.site import definition_changes, double_run, pull, replica_files, switch
 from kvmha.features.site.home import format_aside
 from kvmha.features.site.last_changes import LastBackupListener
 from kvmha.features.site.link import SiteError
@@ -49,10 +49,13 @@ if TYPE_CHECKING:
     from kvmha.policy.stored_backups import Backup
 
 
-def check_back(standby: Standby, link: Link, names: Sequence[str], keep: str = "") -> list[str]:
+def check_back(
+    standby: Standby, link: Link, names: Sequence[str], keep: str = "", *, is_overridden: bool = False
+) -> list[str]:
     """Return the guests to take back, in their order; without names all, the unimportant ones first.
 
-    Reports whose data are set aside. Raises UserError with all that is against any of them.
+    Reports whose data are set aside, and which changes are dropped. Raises UserError with all that is against
+    any of them.
     """
     replicas = switch.choose_replicas(standby, names)
     errors = []
@@ -67,6 +70,7 @@ def check_back(standby: Standby, link: Link, names: Sequence[str], keep: str = "
                 _refuse_other_choice(link, replica, keep)
             elif _has_run(standby, replica):
                 _check_return(standby, link, guests, replica, _choose_kept_site(replica, keep))
+                _check_definition(standby, link.other, replica, is_overridden=is_overridden)
             has_priority = not names and bool(replica.backup)
             priorities[replica.guest] = has_priority and read_priority(switch.read_complete_backup(standby, replica))
         except UserError as error:
@@ -112,6 +116,21 @@ def _check_return(standby: Standby, link: Link, guests: Sequence[HomeGuest], rep
         )
     elif is_taken_back:
         standby.report(f"{guest}: what it has written at {link.other} meanwhile is only kept in a protected backup")
+
+
+def _check_definition(standby: Standby, home: str, replica: Replica, *, is_overridden: bool) -> None:
+    """Raise UserError for changes that the guest would lose. A way back that has begun was asked already."""
+    if replica.state == RETURNING:
+        return
+    guest = replica.guest
+    lines = [
+        about(guest, f"this change of its definition does not come back to {home}: {change}")
+        for change in definition_changes.list_changes(standby, replica)
+    ]
+    if lines and not is_overridden:
+        raise UserError(join("\n", lines), f"repeat at {home} what it needs there; then --override continues")
+    for line in lines:
+        standby.report(line)
 
 
 def _find_first_own_write(standby: Standby, replica: Replica) -> float:
