@@ -17,9 +17,8 @@ FILE = f"/root/{NEW}.xml"
 AGENT = "/usr/lib/ocf/resource.d/kvmha/VirtualDomain"
 NEWER_AGENT = "/usr/lib/ocf/resource.d/kvmha/.VirtualDomain"
 
-TOOLS = "/usr/lib/python3/dist-packages/kvmha/tools"
-MODULES = (f"{TOOLS}/guest_definitions.py", f"{TOOLS}/pacemaker/guest_definitions.py")
-"""By their absence an older kvmha is recognized."""
+MODULE = "/usr/lib/python3/dist-packages/kvmha/running_command.py"
+"""By its absence an older kvmha is recognized."""
 
 # What an agent does that has never heard of definition=cluster.
 OLDER_AGENT = f"""\
@@ -104,14 +103,12 @@ def test_no_part_of_a_split_accepts_a_change(shop):
 
 
 @contextlib.contextmanager
-def without_modules(shop, node):
-    for module in MODULES:
-        shop.run(node, "mv", module, f"{module}.away")
+def without_module(shop, node):
+    shop.run(node, "mv", MODULE, f"{MODULE}.away")
     try:
         yield
     finally:
-        for module in MODULES:
-            shop.run(node, "mv", f"{module}.away", module)
+        shop.run(node, "mv", f"{MODULE}.away", MODULE)
 
 
 def test_an_older_agent_keeps_a_guest_that_was_moved_to_it_and_starts_none(shop):
@@ -119,9 +116,9 @@ def test_an_older_agent_keeps_a_guest_that_was_moved_to_it_and_starts_none(shop)
     shop.run(old, "mv", AGENT, NEWER_AGENT)
     shop.lab.write_file(old, AGENT, OLDER_AGENT, mode=0o755)
     try:
-        with without_modules(shop, old):
+        with without_module(shop, old):
             refused = kvmha(shop, home, "set", NEW, "vcpu=2", ok=(2,))
-        assert f"{old}: kvmha there is too old to read guests' definitions from the cluster" in refused.err
+        assert f"{old}: kvmha there is too old to run guests as the cluster has them" in refused.err
         # Only a live move can bring it there.
         shop.move(NEW, old)
         shop.run(old, "kill", "-KILL", *pids(shop, NEW)[old])

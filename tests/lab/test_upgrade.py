@@ -7,13 +7,12 @@ import shlex
 import pytest
 
 from kvmha.lab import kvmha_package
-from tests.lab.earlier_release import build_release, copy_packages, install
+from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_packages, install
 from tests.lab.test_guest_commands import NEW, new_definition, pids
 
 AGENTS = "/usr/lib/ocf/resource.d/kvmha"
 LIBRARY = "/usr/lib/python3/dist-packages/kvmha"
 
-EARLIER = "064374f5"
 EARLIER_NODE = "n2"
 
 
@@ -40,7 +39,7 @@ def test_agents_run_from_the_old_version_until_the_new_one_is_whole(cluster, che
 
 @pytest.fixture(scope="module")
 def earlier_package(checkout, tmp_path_factory):
-    return build_release(checkout, EARLIER, tmp_path_factory.mktemp("earlier"))
+    return build_release(checkout, LAST_RELEASE, tmp_path_factory.mktemp("earlier"))
 
 
 @pytest.fixture

@@ -119,7 +119,7 @@ def test_a_node_that_would_start_another_definition_is_named_and_nothing_is_chan
     world = applied()
     add(world)
     world.nodes["n2"].files.make_folders(DEFINITIONS_MODULE[0])
-    message = "n2: kvmha there is too old to read guests' definitions from the cluster"
+    message = "n2: kvmha there is too old to run guests as the cluster has them"
     message += " (upgrade kvmha on every node first)"
     assert unchanged(world, f"{APPLY} --override", rc=2).endswith(f"{message}; nothing was changed\n")
     assert f"would be refused: {message}" in unchanged(world, f"{APPLY} --dry-run", rc=1)

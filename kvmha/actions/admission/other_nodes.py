@@ -6,6 +6,7 @@ import functools
 import os
 from typing import TYPE_CHECKING
 
+from kvmha import running_command
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.cluster.state.missing_needs import LibvirtView, SshView, find_missing, list_needs
@@ -14,7 +15,7 @@ from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import about
-from kvmha.tools import guest_definitions, libvirt
+from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.host_devices import list_device_paths, list_usb_devices
 from kvmha.tools.domain.start_needs import StartNeeds
@@ -31,8 +32,8 @@ TIMEOUT_S = 30.0
 
 SSH_TIMEOUT_S = 20.0
 
-DEFINITIONS_MODULE = os.path.split(guest_definitions.__file__)
-"""Folder and name of the file that marks a kvmha whose agents read the cluster's definitions."""
+DEFINITIONS_MODULE = os.path.split(running_command.__file__)
+"""Folder and name of a file that kvmha has since 0.3.0. Agents before that ignore a guest's after and on_shutdown."""
 
 
 class OtherNode(Record):
@@ -40,7 +41,7 @@ class OtherNode(Record):
 
     node: str
     is_outdated: bool = False
-    """Its kvmha does not know definitions that the cluster keeps."""
+    """Its kvmha does not know all that the cluster keeps of a guest."""
     missing: tuple[str, ...] = ()
     """What the guest needs and is not there."""
     verdict: Verdict = Verdict()
@@ -74,10 +75,10 @@ def find_missing_devices(access: NodeAccess, node: str, xml: str) -> tuple[str, 
 
 
 def refuse_outdated(nodes: Iterable[OtherNode]) -> None:
-    """Raise UserError for nodes whose agents would start the guest from another definition than the cluster's."""
+    """Raise UserError for nodes whose agents would not run the guest as the cluster has it."""
     outdated = [node.node for node in nodes if node.is_outdated]
     if outdated:
-        problem = "kvmha there is too old to read guests' definitions from the cluster"
+        problem = "kvmha there is too old to run guests as the cluster has them"
         raise UserError(about(", ".join(outdated), f"{problem} (upgrade kvmha on every node first)"))
 
 
@@ -107,11 +108,7 @@ def _is_outdated(there: libvirt.Libvirt) -> bool:
     folder, module = DEFINITIONS_MODULE
     installed = there.read_folder(folder)
     # Without that folder kvmha is installed elsewhere there, and its version is not known.
-    if installed is None or module in installed.names:
-        return False
-    # Some versions have the file only there.
-    below = there.read_folder(f"{folder}/pacemaker")
-    return below is None or module not in below.names
+    return installed is not None and module not in installed.names
 
 
 def _find_missing(host: Host, there: libvirt.Libvirt, params: Mapping[str, str], xml: str) -> Iterator[str]:

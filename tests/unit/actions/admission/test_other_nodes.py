@@ -28,7 +28,7 @@ KEPT = PersistentDomain(identity=IDENTITY, xml=XML, starts_with_host=True, is_sa
 class OtherLibvirt:
     """The libvirt of another node."""
 
-    def __init__(self, modules=("guest_definitions.py",), images=("web1.qcow2",)):
+    def __init__(self, modules=("running_command.py",), images=("web1.qcow2",)):
         self.folders = {other_nodes.DEFINITIONS_MODULE[0]: modules, "/srv": images}
         self.is_silent = False
         self.lacks_machine = ""
@@ -85,11 +85,8 @@ def test_an_older_kvmha_is_known_by_its_modules(query):
     assert not query(there).is_outdated
 
 
-@pytest.mark.parametrize("folder", ["tools", "tools/pacemaker"])
-def test_each_version_that_reads_definitions_is_known(query, checkout, folder):
-    there = OtherLibvirt(modules=("cib.py",))
-    there.folders[f"{checkout}/kvmha/{folder}"] = ("guest_definitions.py",)
-    assert not query(there).is_outdated
+def test_the_file_is_the_one_that_0_3_0_has_brought(checkout):
+    assert (f"{checkout}/kvmha", "running_command.py") == other_nodes.DEFINITIONS_MODULE
 
 
 def test_the_file_stays_where_nodes_of_064374f5_search_for_it(checkout):
