@@ -1,6 +1,6 @@
 """One run of kvmha cluster watch on this node.
 
-handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, paused guests,
+handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, domains,
 starts, stale history and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is
 unfinished, fails or is killed leaves none.
 """
@@ -28,6 +28,7 @@ from kvmha.features.reconcile import (
     closed_disks,
     configurations,
     dead_moves,
+    double_runs,
     full_pools,
     history,
     networks,
@@ -158,6 +159,7 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
         functools.partial(history.clear_last_failures, host, context.here),
         functools.partial(retry_starts, context, facts, retries),
         functools.partial(_forget_retries, context, retries),
+        functools.partial(double_runs.report_double_runs, context, facts, say),
     )
     errors = []
     # After an action there may be more to do.

@@ -1,0 +1,106 @@
+"""Tell people of a guest that runs twice. Nothing is stopped: which copy has the wanted data is for a person to say.
+
+Of two copies, one is on a node where the cluster does not have the guest. So libvirt is asked only by a node that has
+such a domain, and every few minutes by one node for those that are offline, where no watch runs.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kvmha import alert
+from kvmha.actions.status.cluster_status import gather_status
+from kvmha.cluster.state.node_domains import NodeDomains
+from kvmha.ocf import state_file
+from kvmha.remedy import with_remedy
+from kvmha.tools.qemu import qemu_process
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.cluster.facts import Facts
+    from kvmha.features.migration.context import MigrationContext
+    from kvmha.policy.run_state import LibvirtAnswers
+
+STATE_FOLDER = "double-runs"
+"""Below /run/kvmha: a file for each guest that people were told of."""
+
+OFFLINE_FILE = ("watch", "offline-nodes")
+
+OFFLINE_INTERVAL_S = 240.0
+"""Seconds between two questions to nodes that are offline; handlers/has-work starts a run for it every five minutes."""
+
+
+def report_double_runs(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
+    """Send one alert for each double run; tell whether no guest has a copy that the cluster has not started.
+
+    Raises CommandError, UserError, OSError.
+    """
+    host = context.host
+    told = set(host.list_names(f"{state_file.FOLDER}/{STATE_FOLDER}"))
+    if not (_is_time_for_offline_nodes(context) or told or _has_other_domain(context, facts)):
+        return True
+    definitions = [definition for node in facts.nodes for definition in node.definitions or ()]
+    answers = NodeDomains().query(host, context.cib, context.status, definitions=definitions)
+    copied = _find_copied(context, answers)
+    for name in told - copied:
+        state_file.remove(host, STATE_FOLDER, name)
+    if any(_find_nodes(context, name) or len(answers.copies.get(name, ())) > 1 for name in copied - told):
+        _send_alert(context, told, say)
+    return not copied
+
+
+def _has_other_domain(context: MigrationContext, facts: Facts) -> bool:
+    """Tell whether this node has an active domain beside those that the cluster has only here, or works on."""
+    expected = set()
+    for guest in facts.guests:
+        seen = context.status.resource(guest.id)
+        if seen is not None and (seen.pending or seen.nodes == (context.here,)):
+            definition = facts.definitions_of(guest.resource).get(context.here)
+            expected.add(definition.name if definition is not None else guest.resource.params.get("domain", ""))
+    files = context.host.list_names(qemu_process.STATUS_FOLDER)
+    return any(name.endswith(".xml") and name.removesuffix(".xml") not in expected for name in files)
+
+
+def _is_time_for_offline_nodes(context: MigrationContext) -> bool:
+    """Tell whether this node asks them now. The first question waits too, so that it holds up no failover."""
+    host = context.host
+    members = [node for node in context.status.nodes if not node.is_guest and node.kind != "remote"]
+    online = sorted(node.name for node in members if node.is_online)
+    if len(online) == len(members) or online[:1] != [context.here]:
+        state_file.discard(host, *OFFLINE_FILE)
+        return False
+    since = state_file.read(host, *OFFLINE_FILE).get("since")
+    if since and host.now() - float(since) < OFFLINE_INTERVAL_S:
+        return False
+    state_file.write(host, *OFFLINE_FILE, {"since": f"{host.now():.0f}"})
+    return bool(since)
+
+
+def _find_nodes(context: MigrationContext, name: str) -> tuple[str, ...]:
+    seen = context.status.resource(name)
+    return seen.nodes if seen is not None else ()
+
+
+def _find_copied(context: MigrationContext, answers: LibvirtAnswers) -> set[str]:
+    """Return the guests with a domain that the cluster has not started, or with more than one."""
+    return set(answers.disk_writers) | {
+        name
+        for name, copies in answers.copies.items()
+        if len(copies) > 1 or not copies.keys() <= set(_find_nodes(context, name))
+    }
+
+
+def _send_alert(context: MigrationContext, told: set[str], say: Callable[[str], None]) -> None:
+    """Send what kvmha status says, which tells a second copy from a migration, and knows which one to end."""
+    host = context.host
+    status = gather_status(host)[1]
+    names = [name for name in status.double_runs if name not in told]
+    if not names:
+        return
+    point = next(point for point in status.points if point.name == "actions")
+    sentence = with_remedy(f"{point.said}. Two copies that write to one disk destroy its data", point.remedy)
+    say(sentence)
+    alert.tell(host, "double-run", ", ".join(names), sentence)
+    for name in names:
+        state_file.write(host, STATE_FOLDER, name, {"told": "yes"})
