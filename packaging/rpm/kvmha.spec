@@ -104,6 +104,8 @@ Summary: A page in Cockpit for the daily work with a kvmha cluster
 AutoReqProv: no
 Requires: cockpit-system kvmha = %{version}-%{release}
 Requires(pre): /usr/sbin/groupadd
+# That page shuts down and migrates guests without the cluster, which takes that for a failure.
+Conflicts: cockpit-machines
 Recommends: cockpit-ws sudo
 Suggests: novnc
 
@@ -217,7 +219,7 @@ if [ -d /run/systemd/system ]; then
     for unit in %{units}/timers.target.wants/kvmha-* %{units}/paths.target.wants/kvmha-*; do
         systemctl start "${unit##*/}" || :
     done
-    systemctl try-restart kvmha-exporter.service kvmha-double-run.service || :
+    systemctl try-restart kvmha-exporter.service || :
 fi
 
 %preun
