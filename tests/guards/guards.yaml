@@ -889,6 +889,14 @@ apply-keeps-by-hand:
   tests:
     - unit/features/apply/test_what_apply_shows.py::test_a_guest_of_guest_add_takes_one_line
 
+setup-keeps-own-drbd:
+  harm: cluster setup replaces the settings of an administrator's running DRBD resources unasked
+  file: features/apply/host_preparation.py
+  text: 'if objections and not self.options.is_overridden:'
+  instead: 'if False:'
+  tests:
+    - sim/test_own_drbd_files.py::test_the_common_file_of_own_resources_is_replaced_only_with_override_and_then_without
+
 setup-refuses-hosts:
   harm: cluster setup changes hosts on which the cluster cannot work
   file: features/apply/host_preparation.py

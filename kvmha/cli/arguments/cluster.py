@@ -316,8 +316,8 @@ def _add_permissions(verb: argparse.ArgumentParser) -> None:
     verb.add_argument(
         "--override",
         action="store_true",
-        help="continue although a node lacks files of a guest, or a guest would not fit after the loss of a node; "
-        "log that",
+        help="continue although a node lacks files of a guest, a guest would not fit after the loss of a node, or your "
+        "own files of DRBD would be replaced; log that",
     )
     verb.add_argument(
         "--override-check", action="store_true", help="continue despite errors of kvmha cluster check, and log that"

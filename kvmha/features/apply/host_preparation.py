@@ -8,12 +8,19 @@ import os
 import tarfile
 from typing import TYPE_CHECKING
 
-from kvmha import package_names, running_command
+from kvmha import decision_journal, package_names, running_command
 from kvmha.actions.guest_config.restart_maintenance import SETUP_LOCK
 from kvmha.cluster.description import node_files, render
 from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import ObjectionsError
-from kvmha.features.apply import certificates, host_ports, host_requirements, host_survey, new_thin_pools
+from kvmha.features.apply import (
+    certificates,
+    host_ports,
+    host_requirements,
+    host_survey,
+    new_thin_pools,
+    own_drbd_files,
+)
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.corosync_nodes import find_nodes
 from kvmha.features.apply.host_survey import BARE, FOREIGN, MEMBER
@@ -126,11 +133,21 @@ class HostPreparation:
         """Refuse hosts that lack something, and return which of them get a certificate."""
         refuse([*host_requirements.find_errors(self.shell, self.description, self.surveys), *self._check_thin_pools()])
         refuse(host_ports.check_ports(self.shell, self.description, self.surveys, self.options.warn))
+        self._refuse_own_drbd_files()
         for warning in host_requirements.find_login_warnings(self.shell):
             self.options.warn(warning)
         return certificates.plan_certificates(
             self.shell.host, self.description, self.surveys, wanted.folder, replaces_all=wanted.replaces_all
         )
+
+    def _refuse_own_drbd_files(self) -> None:
+        objections = list(own_drbd_files.find_objections(self.shell, self.description))
+        if objections and not self.options.is_overridden:
+            raise ObjectionsError(objections, "--override continues, and keeps each as FILE.before-kvmha")
+        for objection in objections:
+            self.options.warn(objection)
+            if not self.options.is_dry_run:
+                decision_journal.log_warning(f"cluster setup --override, despite: {objection}")
 
     def _check_thin_pools(self) -> Iterator[str]:
         """Yield what is wrong with the thin pools, warn, and note which are to be made."""
