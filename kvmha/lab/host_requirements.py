@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 NODE_MEMORY = GIB
 LAB_SPACE = GIB
 
+CIB_COPY = "/var/lib/pacemaker/cib/cib.xml"
+"""Not imported from the cluster's modules, which need libraries that most verbs of the lab do not."""
+
 COMMANDS = {
     "mmdebstrap": "mmdebstrap",
     "systemd-nspawn": "systemd-container",
@@ -45,6 +48,13 @@ VAGRANT_COMMANDS = {
 """What virtual machines need beside that."""
 
 RACK_COMMANDS = {"snmpd": "snmpd", "openssl": "openssl", "ss": "iproute2"}
+
+
+def cluster_node_error(host: Host) -> str | None:
+    """Return why no lab is made on this machine if it is a node of a cluster in use; Debian's own has no resource."""
+    if host.exists(CIB_COPY) and "<primitive" in host.read(CIB_COPY):
+        return "this machine is a node of a cluster, and a lab has well-known passwords (use another machine)"
+    return None
 
 
 def missing_commands_error(host: Host) -> str | None:

@@ -29,7 +29,13 @@ from kvmha.lab import (
     vagrant,
 )
 from kvmha.lab import kvmha_package as package_file
-from kvmha.lab.host_requirements import capacity_error, missing_commands_error, rack_error, vagrant_error
+from kvmha.lab.host_requirements import (
+    capacity_error,
+    cluster_node_error,
+    missing_commands_error,
+    rack_error,
+    vagrant_error,
+)
 from kvmha.lab.lock import Lock
 from kvmha.lab.node_base import NodeBase, write_node_base
 from kvmha.lab.plan import (
@@ -173,7 +179,7 @@ class Lab:
     def _create(self, progress: Progress, package_path: str | None, *, bare: bool) -> None:
         try:
             package = package_file.find_package(package_path) if package_path is not None or not bare else None
-            reason = capacity_error(self.host, self.plan)
+            reason = cluster_node_error(self.host) or capacity_error(self.host, self.plan)
             if reason is None and self.plan.kernel == VAGRANT:
                 reason = vagrant_error(self.host)
             if reason is None and self.plan.rack:

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kvmha.host import Host
+from kvmha.lab import host_requirements
 from kvmha.lab import lab as lab_module
 from kvmha.lab.lab import Lab, find_lab
 from kvmha.lab.plan import LabError, make_plan
@@ -25,6 +26,18 @@ def test_a_lab_that_is_being_made_is_not_called_interrupted(tmp_path, monkeypatc
         find_lab(host, "a")
     with pytest.raises(LabError, match=r"^lab a: incomplete, because an earlier run was interrupted"):
         find_lab(host, "a")
+
+
+def test_no_lab_is_made_on_a_node_of_a_cluster_that_has_resources(tmp_path, monkeypatch):
+    saved = tmp_path / "cib.xml"
+    monkeypatch.setattr(host_requirements, "CIB_COPY", str(saved))
+    monkeypatch.setattr(lab_module, "missing_commands_error", lambda _host: None)
+    monkeypatch.setattr(lab_module, "capacity_error", lambda *_: "too little memory")
+    plan = make_plan("a", state=str(tmp_path / "labs"))
+    for resources, reason in (("", "too little memory"), ('<primitive id="web1"/>', "is a node of a cluster")):
+        saved.write_text(f"<cib><configuration><resources>{resources}</resources></configuration></cib>")
+        with pytest.raises(LabError, match=reason):
+            Lab(Host(), plan).up(print, bare=True)
 
 
 @pytest.mark.parametrize(
