@@ -33,6 +33,7 @@ from kvmha.features.reconcile import (
     history,
     networks,
     replicas,
+    thin_pool_repairs,
 )
 from kvmha.features.reconcile.failed_fencings import retry_fencings
 from kvmha.features.reconcile.failed_migrations import end_stays, free_guests
@@ -130,7 +131,9 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
     nodes = tuple(node.replace(node=context.here) for node in gather_definitions(host, text))
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
     steps: tuple[Callable[[], bool], ...] = (
+        functools.partial(thin_pool_repairs.release_metadata_snapshots, host, repairs.saying("thin pool")),
         functools.partial(full_pools.guard_thin_pools, context, repairs.saying("thin pool")),
+        functools.partial(thin_pool_repairs.switch_zeroing_on, context, repairs.saying("thin pool")),
         functools.partial(update_coordinator, context, repairs.saying("outdated DC")),
         functools.partial(definition_copies.renew, host, context.here, text),
         end_restart,

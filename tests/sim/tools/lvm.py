@@ -84,8 +84,10 @@ class ThinVolume(Disk):
         size = self.pool.chunk_size
         chunks = sorted({chunk for start, end in written for chunk in range(start // size, -(-end // size))})
         new = [chunk for chunk in chunks if chunk not in self.blocks]
+        others = [volume.blocks for volume in self.pool.volumes if volume is not self]
         for chunk in chunks:
-            self.blocks[chunk] = self.pool.last_block = self.pool.last_block + 1
+            if chunk not in self.blocks or any(blocks.get(chunk) == self.blocks[chunk] for blocks in others):
+                self.blocks[chunk] = self.pool.last_block = self.pool.last_block + 1
         for last in () if self.pool.zeroes_blocks else ((chunk + 1) * size - SECTOR for chunk in new):
             if not any(start <= last < end for start, end in written):
                 self.records[last] = OLD_DATA
