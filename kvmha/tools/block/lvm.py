@@ -7,7 +7,7 @@ import json
 import re
 import tempfile
 from typing import TYPE_CHECKING
-from xml.etree import ElementTree
+from xml.parsers import expat
 
 from kvmha.host import CommandError
 from kvmha.record import Record
@@ -43,6 +43,9 @@ FAULTY_DELTA = re.compile(r"\b1\.0\.[0-5]\b")
 """Versions of thin_delta that can take a changed block for the same (fixed in thin-provisioning-tools 1.0.6)."""
 
 SECTOR = 512
+
+MOST_HOLES = 1 << 20
+"""A hole smaller than this share of its disk counts as data, so that all fit in memory: 5 MiB of 5 TiB."""
 
 
 class ThinPool(Record):
@@ -101,7 +104,7 @@ class Delta(Record):
 
     changed: tuple[tuple[int, int], ...]
     unmapped: tuple[tuple[int, int], ...]
-    """What has no blocks in the newer one."""
+    """What has no blocks in the newer one, without the smallest parts of a large disk."""
     chunk_size: int
 
 
@@ -243,33 +246,68 @@ def query_delta(host: Host, older: ThinVolume, newer: ThinVolume, size: int) -> 
         if FAULTY_DELTA.search(host.run("thin_delta", "--version", timeout=TIMEOUT_S).out):
             return None
         # The answer for a large disk is longer than a command's output may be.
-        with tempfile.NamedTemporaryFile(prefix="kvmha-delta-") as file:
+        with tempfile.NamedTemporaryFile("r", encoding="utf-8", prefix="kvmha-delta-") as file:
             with _metadata_snapshot(host, newer.pool):
                 host.run("sh", "-c", 'exec thin_delta "$@" >"$0"', file.name, *argv, timeout=DELTA_TIMEOUT_S)
-            return parse_delta(file.read().decode(), size)
-    except (CommandError, OSError, KeyError, ValueError, ElementTree.ParseError):
+            return parse_delta(file, size)
+    except (CommandError, OSError, KeyError, ValueError):
         return None
 
 
-def parse_delta(xml: str, size: int) -> Delta:
-    """Read the answer of thin_delta. Raises KeyError, ValueError, ParseError."""
-    root = ElementTree.fromstring(xml)
-    block = int(root.attrib["data_block_size"]) * SECTOR
-    (diff,) = root.findall("diff")
-    ranges = sorted((int(part.attrib["begin"]) * block, int(part.attrib["length"]) * block, part.tag) for part in diff)
-    changed = []
-    unmapped = []
-    mapped_until = 0
-    for start, length, kind in ranges:
-        if start >= size:
-            break
+def parse_delta(xml: Iterable[str], size: int) -> Delta:
+    """Read the answer of thin_delta as it comes: it may have millions of lines. Raises KeyError, ValueError."""
+    reader = _DeltaReader(size)
+    parser = expat.ParserCreate()
+    parser.StartElementHandler = reader.take
+    try:
+        for text in xml:
+            parser.Parse(text)
+        parser.Parse("", True)
+    except expat.ExpatError as error:
+        raise ValueError(str(error)) from None
+    return reader.finish()
+
+
+class _DeltaReader:
+    def __init__(self, size: int) -> None:
+        self._size = size
+        self._chunk_size = 0
+        self._comparisons = 0
+        self._changed: list[tuple[int, int]] = []
+        self._unmapped: list[tuple[int, int]] = []
+        self._read_until = 0
+        self._mapped_until = 0
+
+    def take(self, kind: str, attributes: dict[str, str]) -> None:
+        if kind == "superblock":
+            self._chunk_size = int(attributes["data_block_size"]) * SECTOR
+        elif kind == "diff":
+            self._comparisons += 1
+        else:
+            self._take_run(kind, *(int(attributes[name]) * self._chunk_size for name in ("begin", "length")))
+
+    def _take_run(self, kind: str, start: int, length: int) -> None:
+        if start < self._read_until:
+            raise ValueError("the blocks are not in order")
+        self._read_until = start + length
+        if start >= self._size:
+            return
         if kind != "same":
-            changed.append((start, min(length, size - start)))
+            self._changed.append((start, min(length, self._size - start)))
         if kind != "left_only":
-            unmapped.append((mapped_until, start - mapped_until))
-            mapped_until = start + length
-    unmapped.append((mapped_until, size - mapped_until))
-    return Delta(changed=tuple(changed), unmapped=tuple(part for part in unmapped if part[1] > 0), chunk_size=block)
+            self._note_hole(start)
+            self._mapped_until = start + length
+
+    def _note_hole(self, end: int) -> None:
+        length = end - self._mapped_until
+        if length * MOST_HOLES >= self._size and length > 0:
+            self._unmapped.append((self._mapped_until, length))
+
+    def finish(self) -> Delta:
+        if self._comparisons != 1 or not self._chunk_size:
+            raise ValueError("not one comparison")
+        self._note_hole(self._size)
+        return Delta(changed=tuple(self._changed), unmapped=tuple(self._unmapped), chunk_size=self._chunk_size)
 
 
 @contextlib.contextmanager

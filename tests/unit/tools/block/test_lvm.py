@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from kvmha.tools.block import lvm
+from kvmha.tools.block import dmsetup, lvm
 from tests.fakes import FakeHost
 
 BLOCK = 128 * 512
@@ -42,9 +42,27 @@ def test_each_sector_is_changed_or_unmapped_as_its_block_is(seed):
     assert sectors(delta.unmapped) == {sector for sector in range(count) if kinds[sector // 128] in ("", "left_only")}
 
 
-def test_an_answer_without_a_comparison_is_not_an_empty_disk():
-    with pytest.raises(ValueError, match="not enough values"):
-        lvm.parse_delta('<superblock data_block_size="128"/>', BLOCK)
+@pytest.mark.parametrize(
+    ("rest", "error"),
+    [
+        ("</superblock>", "not one comparison"),
+        ('<diff><same begin="0" length="1"/>', "no element found"),
+        ('<diff><same begin="5" length="1"/><same begin="2" length="1"/></diff></superblock>', "not in order"),
+    ],
+)
+def test_an_answer_that_is_not_whole_is_not_an_empty_disk(rest, error):
+    with pytest.raises(ValueError, match=error):
+        lvm.parse_delta(['<superblock data_block_size="128">', rest], 8 * BLOCK)
+
+
+def test_small_holes_of_a_large_disk_count_as_data_and_no_change_is_lost():
+    size = 5 << 40
+    first = (4 << 40) // BLOCK
+    runs = (f'<different begin="{first + 2 * number}" length="1"/>\n' for number in range(1000))
+    delta = lvm.parse_delta(['<superblock data_block_size="128"><diff>', *runs, "</diff></superblock>"], size)
+    end = (first + 1999) * BLOCK
+    assert delta.unmapped == ((0, first * BLOCK), (end, size - end))
+    assert delta.changed == tuple((start, BLOCK) for start in range(first * BLOCK, end, 2 * BLOCK))
 
 
 def test_the_metadata_snapshot_of_another_program_is_left_alone(host):
@@ -59,6 +77,18 @@ def test_one_that_a_dead_run_has_left_is_released(host):
     host.commands.update({RELEASE: "", RESERVE: (1, "", "")})
     lvm.query_delta(host, VOLUME, VOLUME, BLOCK)
     assert host.ran == [VERSION, RELEASE, RESERVE]
+
+
+@pytest.mark.parametrize(("root", "released"), [("17", ["vg/pool"]), ("-", [])])
+def test_only_a_marked_snapshot_is_released_and_a_pool_that_is_not_active_keeps_its_mark(host, root, released):
+    line = "{}-tpool: 0 8192 thin-pool 1 9/99 0/64 {} rw discard_passdown queue_if_no_space - 1\n"
+    host.commands[dmsetup.THIN_POOLS_ARGV] = line.format("vg-pool", root) + line.format("my--vg-a--b", "23")
+    host.commands[RELEASE] = ""
+    host.files.update({f"{lvm.METADATA_MARKS}/vg-{name}": b"" for name in ("pool", "inactive")})
+    assert lvm.query_foreign_snapshots(host) == ["my-vg/a-b"]
+    assert lvm.release_metadata_snapshots(host) == released
+    assert host.ran.count(RELEASE) == len(released)
+    assert host.list_names(lvm.METADATA_MARKS) == ["vg-inactive"]
 
 
 def test_a_thin_delta_that_misses_changes_is_not_asked(host):
