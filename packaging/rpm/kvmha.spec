@@ -41,15 +41,15 @@ Requires: %{suse_python}-Jinja2 %{suse_python}-PyYAML %{suse_python}-psutil %{su
 Recommends: (fence-agents-ipmilan or fence-agents) crmsh drbd-kmp-default drbd-utils libvirt-daemon-qemu thin-provisioning-tools
 Recommends: %{suse_python}-prometheus-client %{suse_python}-pyfuse3
 %if 0%{?suse_version} >= 1600
-# It is built only for the system's own Python.
-Recommends: python3-libnbd
+# They are built only for the system's own Python.
+Recommends: python3-libguestfs python3-libnbd
 %endif
 Suggests: nut
 %else
 # python3-rich is in EPEL.
 Requires: python3-jinja2 python3-psutil python3-pyyaml python3-rich
 Recommends: device-mapper-persistent-data fence-agents-ipmilan libvirt-daemon-kvm pcs
-Recommends: python3-libnbd python3-prometheus_client python3-pyfuse3
+Recommends: python3-libguestfs python3-libnbd python3-prometheus_client python3-pyfuse3
 Suggests: nut-client
 %endif
 Requires: kvmha-agents = %{version}-%{release}

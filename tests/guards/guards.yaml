@@ -2129,6 +2129,38 @@ repeated-rename:
   tests:
     - sim/test_repeated_commands.py::test_an_unfinished_renaming_of_an_earlier_guest_is_not_taken_for_this_one
 
+clone-needs-libguestfs:
+  harm: a node without libguestfs makes a clone with the ssh host keys of its origin
+  file: features/guests/clone.py
+  text: 'elif not order.keeps_identity and self._find_obstacle():'
+  instead: 'elif False:'
+  tests:
+    - sim/test_clones.py::test_without_libguestfs_a_clone_needs_keep_identity
+
+clone-with-old-keys:
+  harm: a clone runs with the ssh host keys and machine-id of its origin
+  file: features/guests/clone.py
+  text: 'if HOST_KEYS in not_renewed and not self._order.keeps_identity:'
+  instead: 'if False:'
+  tests:
+    - sim/test_clones.py::test_a_clone_whose_identity_was_not_renewed_is_never_started
+
+clone-thawed-by-its-node:
+  harm: the origin of a clone stays frozen after the death of the command's node
+  file: features/guests/clone_origin.py
+  text: 'self.access.run(self.node, *argv, timeout=TIMEOUT_S)'
+  instead: 'pass'
+  tests:
+    - sim/test_clones.py::test_the_origin_is_thawed_though_the_node_of_the_command_dies
+
+address-is-ignored:
+  harm: guest set removes the addresses of a guest whose cloud-init sets no new ones
+  file: tools/guest_images/guest_cloud_init.py
+  text: 'elif has_address and found.ignores_addresses:'
+  instead: 'elif False:'
+  tests:
+    - unit/tools/guest_images/test_guest_files.py::test_the_old_profiles_of_cloud_init_go_only_if_it_writes_new_ones
+
 second-guest-stays-stopped:
   harm: a clone, or a second guest from a backup, answers at the addresses of its origin
   file: actions/guest_config/guest_networks.py

@@ -108,12 +108,13 @@ echo 'APT::Get::Assume-Yes "true"; Dpkg::Options { "--force-confold"; "--force-u
 echo 'debconf debconf/frontend select Noninteractive' | debconf-set-selections
 """
 
+# libguestfs recommends a kernel, which a real host has.
 FETCH = """\
 set -e
 cd "$0"
 mkdir -p archives/partial
 apt-get --quiet --yes --download-only --install-recommends -o Dir::State::status="$0/status" -o Dir::Cache="$0" \\
-    -o Debug::NoLocking=true -o APT::Sandbox::User=root install "$@"
+    -o Debug::NoLocking=true -o APT::Sandbox::User=root install "$@" linux-image-amd64-
 cd archives
 for name in *%*; do [ ! -e "$name" ] || mv "$name" "$(echo "$name" | tr % _)"; done
 dpkg-scanpackages . >Packages

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.features.guests import new_login
-from kvmha.tools.guest_images import guest_cloud_init, guestfs
+from kvmha.tools.guest_images import guest_cloud_init
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
 from tests.sim import invariants, pair
@@ -24,11 +24,10 @@ def writes(monkeypatch):
     """What libguestfs answers is the first item; each write is added."""
     answers = [""]
 
-    def store_seed(sockets, make_files):
+    def store_seed(sockets, make_files, *, has_address):
         answers.append(make_files(guest_cloud_init.CloudInit(is_installed=True)))
         return answers[0]
 
-    monkeypatch.setattr(guestfs, "import_binding", lambda: None)
     monkeypatch.setattr(guest_cloud_init, "store_seed", store_seed)
     return answers
 

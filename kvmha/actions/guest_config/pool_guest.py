@@ -304,7 +304,8 @@ class PoolGuest:
     def make(self) -> None:
         """Make the disks, or bring them to this node, and hold them until ``add``."""
         self.disks = tuple(self.pools.make(disk, self.pools.access.here) for disk in self.disks)
-        held_disks.keep(self.host, (disk.name for disk in self.disks if disk.kind == "drbd"))
+        # A clone is within its origin's frame now, which ends sooner.
+        held_disks.keep(self.host, (disk.name for disk in self.disks if disk.kind == "drbd"), self.operation)
 
     def mark_filled(self) -> None:
         """Note that the disks are ready: an installation by hand is not made twice because the addition fails."""

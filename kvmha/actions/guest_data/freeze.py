@@ -1,4 +1,4 @@
-"""Freeze a guest's file systems through its guest agent, for a backup or a snapshot."""
+"""Freeze a guest's file systems through its guest agent, for a backup, a snapshot or a clone."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from kvmha.tools.libvirt.backup import thaw_later_argv
 from kvmha.tools.systemd import systemctl
 
 if TYPE_CHECKING:
+    from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.host import Host
     from kvmha.policy.guest import GuestIdentity
     from kvmha.tools.libvirt.backup import GuestBackup
@@ -29,6 +30,22 @@ SYSTEMD_TIMEOUT_S = 10.0
 def has_agent(libvirt: GuestBackup, guest: GuestIdentity) -> bool:
     """Tell whether the guest agent is connected."""
     return has_connected_agent(libvirt.live_definition(guest) or "")
+
+
+def may_freeze(description: ClusterDescription | None, guest: str) -> bool:
+    """Tell whether the guest's field backup.freeze allows it."""
+    guests = description.guests if description is not None else ()
+    return all(own.backup.freeze for own in guests if own.name == guest and own.backup is not None)
+
+
+def thaw_unit_argv(unit: str, uri: str, guest: GuestIdentity, seconds: int) -> tuple[str, ...]:
+    """Return the command for a unit of systemd that thaws a guest after some seconds, and goes on until it answers."""
+    options = ("--description=Thaw a guest", "--property=TimeoutStopSec=1", "--property=StandardError=null")
+    return systemctl.transient_argv(unit, *options, *_thaw_argv(uri, guest, seconds))
+
+
+def _thaw_argv(uri: str, guest: GuestIdentity, seconds: int) -> tuple[str, ...]:
+    return thaw_later_argv(uri, guest.uuid, seconds, frozen_guest.alert_argv(guest.label))
 
 
 class FrozenGuest:
@@ -53,7 +70,7 @@ class FrozenGuest:
         # A backup and a snapshot may be due at the same time, and one would thaw what the other has frozen.
         self._lock = self._host.lock(f"{FREEZE_LOCKS}/{self._guest.uuid}", timeout=LOCK_TIMEOUT_S)
         self._since = self._host.now()
-        self._timer = self._host.start(*self._timer_argv(FREEZE_LIMIT), log="/dev/null")
+        self._timer = self._host.start(*_thaw_argv(self._uri, self._guest, FREEZE_LIMIT), log="/dev/null")
         with contextlib.suppress(LibvirtError):
             self._count = self._libvirt.freeze(self._guest)
 
@@ -70,13 +87,9 @@ class FrozenGuest:
         # that cannot be frozen, such as ZFS, and reports no error.
         self.was_frozen = bool(self._count) and thawed > 0
 
-    def _timer_argv(self, seconds: int) -> tuple[str, ...]:
-        return thaw_later_argv(self._uri, self._guest.uuid, seconds, frozen_guest.alert_argv(self._guest.label))
-
     def _detach_timer(self) -> None:
         """Have a unit of its own go on until the agent answers: systemd kills what a scheduled backup leaves behind."""
-        options = ("--description=Thaw a guest", "--property=TimeoutStopSec=1", "--property=StandardError=null")
-        argv = systemctl.transient_argv(f"kvmha-thaw-{self._guest.uuid}", *options, *self._timer_argv(0))
+        argv = thaw_unit_argv(f"kvmha-thaw-{self._guest.uuid}", self._uri, self._guest, 0)
         with contextlib.suppress(CommandError):
             self._host.run(*argv, timeout=SYSTEMD_TIMEOUT_S)
             self._host.end(self._timer)

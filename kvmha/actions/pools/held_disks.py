@@ -121,9 +121,12 @@ def _hold_here(stack: contextlib.ExitStack, host: Host, resource: str) -> None:
         raise UserError(error.reason, "see " + advise(f"kvmha drbd promote {resource}")) from None
 
 
-def keep(host: Host, resources: Iterable[str]) -> None:
-    """Hold resources on this node until ``release``, or the end of the command's frame. Raises as ``hold``."""
-    operation: Operation = running_command.operation.get()
+def keep(host: Host, resources: Iterable[str], frame: Operation | None = None) -> None:
+    """Hold resources on this node until ``release``, or the end of a frame: by default of the innermost one.
+
+    Raises as ``hold``.
+    """
+    operation: Operation = frame or running_command.operation.get()
     for name in resources:
         operation.keep(f"drbd {name}", hold(host, [name]))
 

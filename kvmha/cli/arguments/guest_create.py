@@ -45,7 +45,7 @@ def add_verbs(verbs: Any) -> None:
     parser.add_argument("origin", metavar="GUEST")
     parser.add_argument("guest", metavar="NAME")
     parser.add_argument("fields", metavar="field=value", nargs="*")
-    parser.add_argument("--keep-identity", action="store_true", help="change nothing on the disks of the copy")
+    parser.add_argument("--keep-identity", action="store_true", help="let the copy run with its origin's keys and machine-id; change nothing on its disks")
     _add_options(parser, "clone", timeout_min=15)
     _add_import(verbs)
 

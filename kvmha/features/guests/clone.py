@@ -20,7 +20,7 @@ from kvmha.firmware import paths
 from kvmha.host import CommandError, CommandMissing
 from kvmha.package_names import advise_install
 from kvmha.record import Record
-from kvmha.remedy import about
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import openssl
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -47,6 +47,11 @@ for file in /etc/machine-id /var/lib/dbus/machine-id; do
 done
 """
 """cloud-init renews the rest of a new instance's identity by itself."""
+
+NEW_HOST_KEYS = "#cloud-config\nssh_deletekeys: true\n"
+"""That is cloud-init's default, but a system may have been told otherwise."""
+
+KEEP_IDENTITY = "--keep-identity"
 
 
 class CloneOrder(Record):
@@ -98,7 +103,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         if seed.has_fields:
             source += " or a file for cloud-init"
             stamp = stamp and repr((stamp, seed.describe()))
-        guest.set_source(source, stamp, (*files.values(), *(["--keep-identity"] if order.keeps_identity else [])))
+        guest.set_source(source, stamp, (*files.values(), *([KEEP_IDENTITY] if order.keeps_identity else [])))
         added = guest.find_added(has_seed_as_options=bool(files))
         return Clone(addition=added) if added else _Cloning(guest, order, values, fields, seed).run(origin.close)
 
@@ -142,6 +147,12 @@ class _Cloning:
         self._planned = guest.check(self._machine)
         if self._has_seed:
             first_boot.refuse_no_memory(self._host, self._name, self._planned.definition.memory_mib)
+        elif not order.keeps_identity and self._find_obstacle():
+            raise UserError(
+                about(self._name, f"would have the ssh host keys and machine-id of {order.origin}: no libguestfs here"),
+                advise_install(self._host.which, "python3-guestfs"),
+                f"{KEEP_IDENTITY} clones them too",
+            )
 
     def _find_sources(self) -> dict[str, PoolDisk | None]:
         """Return the origin's disks as their pools know them, by target."""
@@ -189,16 +200,20 @@ class _Cloning:
         if is_seeded:
             self._boot_once(xml, system)
         not_renewed = self._report_identity(system, is_seeded=is_seeded)
-        reason = self._find_reason_to_stay_stopped() if not_renewed else ""
+        reason = self._find_reason_to_stay_stopped(not_renewed)
         if reason:
             self._options.report(f"{self._name}: " + reason)
         addition = guest.add(xml, is_stopped=self._order.is_stopped or bool(reason))
         return Clone(addition=addition, not_renewed=not_renewed)
 
-    def _find_reason_to_stay_stopped(self) -> str:
+    def _find_reason_to_stay_stopped(self, not_renewed: Sequence[str]) -> str:
         origin = self._origin
-        reason = guest_networks.find_reason_to_stay_stopped(self._name, origin.name, origin.xml, self._networks)
-        return "" if self._order.is_stopped else reason
+        if self._order.is_stopped or not not_renewed:
+            return ""
+        if HOST_KEYS in not_renewed and not self._order.keeps_identity:
+            start = advise(f"kvmha guest start {self._name}", condition="if it may run with that, run")
+            return with_remedy(f"stays stopped, as it may have the identity of {origin.name}", start)
+        return guest_networks.find_reason_to_stay_stopped(self._name, origin.name, origin.xml, self._networks)
 
     def _report_plan(self) -> Clone:
         self._guest.report_disks()
@@ -210,7 +225,7 @@ class _Cloning:
             self._options.report(f"{self._name}: would boot once without its network, until it powers itself off")
         obstacle = self._find_obstacle()
         not_renewed = self._report_identity(System(obstacle=obstacle), is_seeded=self._has_seed) if obstacle else ()
-        if not self._has_seed and (reason := self._find_reason_to_stay_stopped()):
+        if not self._has_seed and (reason := self._find_reason_to_stay_stopped([ADDRESSES])):
             self._options.report(
                 f"{self._name}: {'' if obstacle else 'unless cloud-init renews its addresses, it '}{reason}"
             )
@@ -227,6 +242,9 @@ class _Cloning:
             self._options.report(f"{self._name}: copying the disks of {self._origin.name}")
             images = {disk.target: guest.pools.storage(disk.pool).image(disk) for disk in guest.disks}
             clone_copy.copy_disks(self._origin, images)
+        if self._origin.node and not self._origin.was_frozen:
+            reason = f"no guest agent has frozen the file systems of {self._origin.name}"
+            self._options.report(f"{self._name}: finds its disks as after a power cut, as {reason}")
 
     def _capture(self) -> None:
         """Have the pools keep the origin's data."""
@@ -252,7 +270,7 @@ class _Cloning:
     def _find_obstacle(self) -> str:
         """Return why the files of the clone's system are left as they are, whatever system it is."""
         if self._order.keeps_identity:
-            return "--keep-identity"
+            return KEEP_IDENTITY
         try:
             guestfs.import_binding()
         except CommandMissing:
@@ -290,7 +308,8 @@ class _Cloning:
             self._options.warn(f"{self._name}: does not get what waits for the next start of {self._origin.name}")
         if system.obstacle:
             self._options.warn(f"{self._name}: this boot times out unless cloud-init is enabled in {self._origin.name}")
-        medium = first_boot.make_seed(host, identity, self._seed.list_files(xml, system.cloud_init.user))
+        more = [NEW_HOST_KEYS] if system.obstacle else []
+        medium = first_boot.make_seed(host, identity, self._seed.list_files(xml, system.cloud_init.user, more))
         try:
             machine = new_machine.with_seed_alone(xml, medium)
             first_boot.run(host, identity, machine, self._options.report, timeout=self._order.timeout_s)
@@ -301,15 +320,23 @@ class _Cloning:
 
     def _report_identity(self, system: System, *, is_seeded: bool) -> tuple[str, ...]:
         """Report what of its system's identity is the clone's own; return the rest."""
-        kept = () if is_seeded else IDENTITY if system.obstacle else (ADDRESSES,)
+        kept = _list_kept(system, is_seeded=is_seeded)
         if not self._options.is_dry_run:
             own = ("UUID", "MAC addresses", *(part for part in IDENTITY if part not in kept))
             self._options.report(f"{self._name}: has its own {', '.join(own)}")
         if paths.parse_paths(self._planned.stored.xml).keys() - {paths.NVRAM}:
             self._options.warn(f"{self._name}: its TPM is empty: a disk that the TPM unlocks needs its recovery key")
         if kept:
-            why = system.obstacle or "change them in the guest, if it has any"
+            why = system.obstacle or f"change them in the guest{', if it has any' if kept == (ADDRESSES,) else ''}"
             self._options.warn(
                 f"{self._name}: not renewed, and still the same as in {self._origin.name}: {', '.join(kept)} ({why})"
             )
         return kept
+
+
+def _list_kept(system: System, *, is_seeded: bool) -> tuple[str, ...]:
+    """Return what of its origin's identity the system of a clone still has."""
+    if system.obstacle:
+        return () if is_seeded else IDENTITY
+    is_kept = {HOST_KEYS: system.has_old_keys, ADDRESSES: not is_seeded or system.cloud_init.ignores_addresses}
+    return tuple(part for part in IDENTITY if is_kept.get(part))

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.admission.libvirt_access import LIBVIRT_URI
 from kvmha.actions.command_frame.progress import Progress
+from kvmha.actions.guest_data.freeze import FrozenGuest
 from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError, advise_again
 from kvmha.features.guests import new_disk
@@ -148,7 +149,7 @@ class _BackupJob:
             self._host.remove(scratch_path(self._folder, disk.target, PREFIX))
         guard = self._host.start(*safeguards.abort_after_us_argv(self._guest.uuid, self._socket), log="/dev/null")
         try:
-            self._libvirt.start_backup(self._guest, BackupOrder(disks=self._disks, folder=self._folder, prefix=PREFIX))
+            self._start_job()
             sizes = {disk.target: disk.size for disk in self._disks}
             for target, image in images.items():
                 uri = nbd_export.export_uri(target, self._socket)
@@ -165,6 +166,12 @@ class _BackupJob:
             with Undisturbed():
                 self._end()
                 self._host.end(guard)
+
+    def _start_job(self) -> None:
+        frozen = FrozenGuest(self._host, self._libvirt, self._guest, LIBVIRT_URI)
+        with frozen if self._origin.can_freeze() else contextlib.nullcontext():
+            self._libvirt.start_backup(self._guest, BackupOrder(disks=self._disks, folder=self._folder, prefix=PREFIX))
+        self._origin.was_frozen = frozen.was_frozen
 
     def _end(self) -> None:
         if self._is_running():

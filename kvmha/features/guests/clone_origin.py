@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import secrets
 from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, limits, safety
 from kvmha.actions.command_frame.guest_watch import RunWatch
 from kvmha.actions.guest_config import change
+from kvmha.actions.guest_data import freeze
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
 from kvmha.firmware import copies, paths
@@ -21,7 +23,8 @@ from kvmha.storage.disks import find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.libvirt import safeguards
+from kvmha.tools.libvirt import LibvirtError, safeguards
+from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import node_status
 
@@ -30,7 +33,6 @@ if TYPE_CHECKING:
 
     from kvmha.actions.guest_config.guest_store import GuestStore
     from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.libvirt import Libvirt
 
 PAUSE_LIMITS_S = (15, 45, 120)
 """For each attempt, the seconds after which a paused guest goes on whatever happens."""
@@ -43,6 +45,9 @@ PAUSED = ("paused", "user")
 class Origin:
     """A guest that can be cloned. Raises UserError for any other."""
 
+    was_frozen = False
+    """Whether its file systems were frozen at the moment of the clone's data."""
+
     def __init__(self, store: GuestStore, name: str) -> None:
         self.host = store.host
         self.name = name
@@ -51,6 +56,7 @@ class Origin:
         self.identity = parse_identity(self.xml.encode())
         self.params = store.live.records.effective(change.find_guest(store.live.records, name)).params
         self.access = NodeAccess(self.host, safety.own_node(self.host, store.status))
+        self._may_freeze = freeze.may_freeze(store.described, name)
         self.disks = _list_written_disks(self.xml)
         if not self.disks:
             raise UserError(
@@ -80,9 +86,10 @@ class Origin:
             raise self.error("is starting, stopping or migrating: wait for the end of that")
         return seen.nodes[0] if seen.nodes else ""
 
-    def _connect(self, node: str) -> Libvirt:
+    def _connect(self, node: str) -> GuestBackup:
+        deadline = self.host.now() + TIMEOUT_S
         uri = libvirt_access.node_uri(self.host, self.params, node)
-        return libvirt_access.connect(self.host, uri, timeout=TIMEOUT_S)
+        return GuestBackup(self.host, uri, lambda: max(deadline - self.host.now(), 0.0))
 
     def _check_running(self) -> None:
         """Raise CommandError if libvirt has the guest otherwise than the cluster says."""
@@ -100,6 +107,12 @@ class Origin:
     def can_pause(self) -> bool:
         """Whether the cluster leaves it alone while it is paused."""
         return self.params.get("on_paused") != "failed"
+
+    def can_freeze(self) -> bool:
+        """Tell whether the guest agent of the running guest may be asked to freeze its file systems, and can answer."""
+        libvirt = self._connect(self.node)
+        domain = libvirt.domain(self.identity) if self._may_freeze else None
+        return domain is not None and domain.seen.state == "running" and freeze.has_agent(libvirt, self.identity)
 
     def read_variables(self) -> bytes:
         """Return its UEFI variables; nothing if it has none, or has never run. Raises UserError."""
@@ -133,6 +146,7 @@ class Origin:
             prepare()
             before = read()
             self.node = self._query_node()
+            self.was_frozen = False
             with self._paused(limit_s) if self.node else self.stopped() as has_stayed:
                 work()
                 was_still = has_stayed()
@@ -150,7 +164,7 @@ class Origin:
 
     @contextlib.contextmanager
     def _paused(self, limit_s: int) -> Iterator[Callable[[], bool]]:
-        """Pause the guest, and give a function that tells whether it has been paused ever since."""
+        """Freeze and pause the guest, and give a function that tells whether it has been paused ever since."""
         node = self.node
         guest = self.identity
         unit = safeguards.resume_unit(self.identity.uuid)
@@ -165,29 +179,51 @@ class Origin:
             yield has_stayed
             return
         self.access.run(node, *safeguards.resume_later_argv(guest.uuid, limit_s), timeout=TIMEOUT_S)
+        thaw_unit = self._thaw_later(limit_s) if self.can_freeze() else ""
         began = self.host.now()
         try:
+            if thaw_unit:
+                with contextlib.suppress(LibvirtError):
+                    self.was_frozen = self._connect(node).freeze(guest) > 0
             # QEMU answers once all that the guest has written is on its disks.
             self._connect(node).suspend(guest)
             yield has_stayed
         finally:
             with Undisturbed():
-                self._resume(node)
+                self._resume()
+                if thaw_unit:
+                    self._thaw()
                 self.report(f"{self.name}: was paused for {min(self.host.now() - began, limit_s):.1f} s")
-                self.access.run(node, "systemctl", "stop", unit, timeout=TIMEOUT_S, ok=None)
+                self.access.run(node, "systemctl", "stop", *filter(None, (unit, thaw_unit)), timeout=TIMEOUT_S, ok=None)
+
+    def _thaw_later(self, seconds: int) -> str:
+        """Have the guest's own node thaw it, as this node may die meanwhile; return the unit that does so."""
+        unit = f"kvmha-thaw-{self.identity.uuid}-{secrets.token_hex(4)}.service"
+        argv = freeze.thaw_unit_argv(unit, libvirt_access.LIBVIRT_URI, self.identity, seconds)
+        self.access.run(self.node, *argv, timeout=TIMEOUT_S)
+        return unit
+
+    def _thaw(self) -> None:
+        """Thaw the guest, or leave that to its node. The freeze counts only if it has lasted until now."""
+        try:
+            thawed = self._connect(self.node).thaw(self.identity) if self.node else 0
+        except LibvirtError:
+            thawed = 0
+            self._thaw_later(0)
+        self.was_frozen = self.was_frozen and thawed > 0
 
     def _is_paused(self, node: str) -> bool:
         domain = self._connect(node).domain(self.identity)
         return domain is not None and (domain.seen.state, domain.seen.reason) == PAUSED
 
-    def _resume(self, node: str) -> None:
+    def _resume(self) -> None:
         """Resume the guest, also if it has migrated meanwhile, which leaves it paused."""
-        libvirt = self._connect(node)
+        libvirt = self._connect(self.node)
         if libvirt.number(self.identity) is None or libvirt.progress(self.identity) is not None:
             crm_resource.wait_idle(self.host, timeout=10 * TIMEOUT_S)
-            node = self._query_node()
-        if node and self._is_paused(node):
-            self._connect(node).resume(self.identity)
+            self.node = self._query_node()
+        if self.node and self._is_paused(self.node):
+            self._connect(self.node).resume(self.identity)
 
 
 def query_stamp(store: GuestStore, name: str) -> str:

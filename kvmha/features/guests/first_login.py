@@ -163,14 +163,13 @@ def make_user(name: str, **more: object) -> dict[str, object]:
     """Return cloud-init's setting for the administrator, who is the image's own user under this name, if any."""
     # useradd refuses a user whose group is there already, as admin is on Ubuntu, unless it is named.
     named = {"name": name, "primary_group": name} if name else {}
-    return {"user": {**named, **more}}
+    # Else cloud-init stores root's keys with a command that only sends root away.
+    return {"user": {**named, **more}, **({"disable_root": False} if name == "root" else {})}
 
 
 def make_settings(login: FirstLogin, password_hash: str) -> dict[str, object]:
     """Return cloud-init's settings for the login of a new system; none if it has none."""
     settings = make_user(login.user) if login.user else {}
-    if login.user == "root":
-        settings["disable_root"] = False
     if login.keys:
         settings["ssh_authorized_keys"] = list(login.keys)
     if password_hash:

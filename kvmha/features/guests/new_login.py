@@ -70,12 +70,13 @@ def set_login(host: Host, name: str, assignments: Sequence[str], options: Change
             options.report(f"{name}: would get {', '.join(values)} at its next start, if it has cloud-init")
             return
         options.report(f"{name}: writing to its disks")
-        make_seed = functools.partial(make_files, name, xml, seed, has_address="address" in values)
+        has_address = "address" in values
+        make_seed = functools.partial(make_files, name, xml, seed, has_address=has_address)
         with (
             overwritten_disks.hold_for_login(host, operation, name, disks),
             serve_for_writing(host, (disk.disk for disk in disks)) as sockets,
         ):
-            if obstacle := guest_cloud_init.store_seed(sockets, make_seed):
+            if obstacle := guest_cloud_init.store_seed(sockets, make_seed, has_address=has_address):
                 raise UserError(about(name, f"takes no login or address: {obstacle} (set them in the guest)"))
     options.report(
         with_remedy(f"{name}: gets {', '.join(values)} at its next start", advise(f"kvmha guest start {name}"))
@@ -102,15 +103,21 @@ def serve_for_writing(host: Host, disks: Iterable[Disk]) -> Iterator[list[str]]:
 
 def make_files(name: str, xml: str, seed: Seed, found: CloudInit, *, has_address: bool) -> dict[str, str]:
     """Return the files of the seed by name. What an earlier command has left for the same start stays."""
-    settings = {**found.waiting_settings, **seed.make_settings(found.user if found.has_run else None), **SWITCH_OFF}
+    login = seed.make_settings(found.user if found.has_run else None)
+    settings = found.waiting_settings
+    if "user" in login:
+        # Or root would get the key of another user.
+        settings.pop("disable_root", None)
+    settings.update({**login, **SWITCH_OFF})
+    meta_data = {"instance-id": str(uuid.uuid4())}
     if found.has_run:
         # A new password does not open ssh for passwords.
         settings.pop("ssh_pwauth", None)
         settings.update(KEEP_SYSTEM, cloud_init_modules=LOGIN_MODULES if "user" in settings else [])
-    files = {
-        "meta-data": yaml.safe_dump({"instance-id": str(uuid.uuid4()), "local-hostname": name}),
-        "user-data": format_settings(settings),
-    }
+    else:
+        # cloud-init applies this before it reads preserve_hostname in the user-data.
+        meta_data["local-hostname"] = name
+    files = {"meta-data": yaml.safe_dump(meta_data), "user-data": format_settings(settings)}
     if has_address:
         files.update(seed.list_network_files(xml))
     elif "network-config" in found.waiting:

@@ -13,7 +13,7 @@ from kvmha.remedy import about
 from kvmha.tools.domain import interfaces
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
     from kvmha.host import Host
 
@@ -73,10 +73,11 @@ class Seed:
         if "address" in self._values and not interfaces.list_interfaces(machine):
             raise UserError(about(self._name, "address: the guest has no network interface (leave address out)"))
 
-    def list_files(self, machine: str, known_user: str | None = None) -> dict[str, str]:
+    def list_files(self, machine: str, known_user: str | None = None, more: Sequence[str] = ()) -> dict[str, str]:
         """Return the files of a first boot by name, for the guest of this definition.
 
-        ``known_user`` is for a system that has run before, as in ``make_settings``.
+        ``known_user`` is for a system that has run before, as in ``make_settings``. ``more`` are last parts of the
+        user-data, which do not tell one order from another.
         """
         parts = list(self._user_data)
         # Who gives user-data may have said there what becomes of the users.
@@ -84,7 +85,8 @@ class Seed:
             parts.append(format_settings(settings))
         if not parts and known_user is not None:
             parts.append(KEEP_USERS)
-        return {"user-data": first_boot.combine_user_data(*parts, *self._more), **self.list_network_files(machine)}
+        user_data = first_boot.combine_user_data(*parts, *self._more, *more)
+        return {"user-data": user_data, **self.list_network_files(machine)}
 
     def make_settings(self, known_user: str | None) -> dict[str, object]:
         """Return cloud-init's settings for the login; none if no login is given.

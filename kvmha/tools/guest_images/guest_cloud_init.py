@@ -19,6 +19,24 @@ OFF = "/etc/cloud/cloud-init.disabled"
 SEED = "/var/lib/cloud/seed/nocloud"
 SEED_FILES = ("meta-data", "user-data", "network-config")
 
+CONFIGS = ("/etc/cloud/cloud.cfg", "/etc/cloud/cloud.cfg.d/*.cfg")
+
+NETWORK_FILES = (
+    "/etc/NetworkManager/system-connections/cloud-init-*.nmconnection",
+    "/etc/systemd/network/10-cloud-init-*.network",
+)
+"""It writes one for each name of an interface, and removes none. netplan and ifupdown have one file for all."""
+
+SYSCONFIG_FILES = (
+    "/etc/sysconfig/network-scripts/ifcfg-*",
+    "/etc/sysconfig/network-scripts/route*-*",
+    "/etc/sysconfig/network/ifcfg-*",
+    "/etc/sysconfig/network/ifroute-*",
+)
+"""Likewise, but only their first line tells who has written them."""
+
+SYSCONFIG_HEADER = "# Created by cloud-init"
+
 
 class CloudInit(Record):
     """cloud-init in one system."""
@@ -30,6 +48,8 @@ class CloudInit(Record):
     """It was switched off by an empty file, as after a seed of kvmha. Ubuntu's installer leaves a text in that file."""
     user: str = ""
     """The administrator of the newest seed that has named one."""
+    ignores_addresses: bool = False
+    """The system's own settings have the key network, which goes before the network-config of any seed."""
     waiting: Mapping[str, str] = {}
     """The files of a seed for the next start, by name."""
 
@@ -55,11 +75,13 @@ def inspect(handle: Any) -> CloudInit:
     paths = handle.glob_expand("/var/lib/cloud/instances/*/cloud-config.txt")
     paths.sort(key=lambda path: handle.statns(path)["st_mtime_sec"], reverse=True)
     texts = (waiting.get("user-data", ""), *(read_text(handle, path) for path in paths))
+    own = (_parse_settings(read_text(handle, path)) for pattern in CONFIGS for path in handle.glob_expand(pattern))
     return CloudInit(
         is_installed=bool(handle.exists("/etc/cloud/cloud.cfg")),
         source=read_text(handle, "/var/lib/cloud/instance/datasource"),
         is_off=bool(handle.exists(OFF)) and not read_text(handle, OFF),
         user=next(filter(None, map(_parse_user, texts)), ""),
+        ignores_addresses=any(settings.get("network") for settings in own),
         waiting=waiting,
     )
 
@@ -83,7 +105,18 @@ def switch_on(handle: Any) -> None:
     handle.rm_f(OFF)
 
 
-def store_seed(sockets: Sequence[str], make_files: Callable[[CloudInit], Mapping[str, str]]) -> str:
+def remove_network_files(handle: Any) -> None:
+    """Remove the addresses that cloud-init has set: beside new ones, the system might choose these."""
+    for path in (path for pattern in NETWORK_FILES for path in handle.glob_expand(pattern)):
+        handle.rm_f(path)
+    for path in (path for pattern in SYSCONFIG_FILES for path in handle.glob_expand(pattern)):
+        if read_text(handle, path).startswith(SYSCONFIG_HEADER):
+            handle.rm_f(path)
+
+
+def store_seed(
+    sockets: Sequence[str], make_files: Callable[[CloudInit], Mapping[str, str]], *, has_address: bool
+) -> str:
     """Leave a seed on the disks at these sockets of NBD; return why they cannot take one. Raises CommandError."""
     with launched(sockets, is_written=True) as handle:
         if obstacle := mount_linux(handle):
@@ -93,8 +126,14 @@ def store_seed(sockets: Sequence[str], make_files: Callable[[CloudInit], Mapping
             obstacle = "it has no cloud-init"
         elif found.has_run and "NoCloud" not in found.source:
             obstacle = "its cloud-init was set up by an installer, or for a cloud"
+        elif has_address and found.ignores_addresses:
+            obstacle = "the key network in /etc/cloud keeps its cloud-init from setting addresses"
         else:
             _write_seed(handle, make_files(found))
+            if has_address:
+                # Last, so that an interruption leaves no system without any address.
+                handle.sync()
+                remove_network_files(handle)
         handle.umount_all()
         handle.shutdown()
         return obstacle

@@ -28,6 +28,13 @@ HOST_NAME = "host name"
 
 KEY_TYPES = ("rsa", "ecdsa", "ed25519")
 
+SSHD_CONFIGS = ("/etc/ssh/sshd_config", "/etc/ssh/sshd_config.d/*.conf")
+
+NAMED_KEY = re.compile(r'^[ \t]*HostKey[ \t=]+(?:"(/[^"\n]+)"|(/\S+))', re.IGNORECASE | re.MULTILINE)
+
+DROPBEAR_KEYS = "/etc/dropbear/dropbear_*_host_key"
+"""ssh-keygen does not write their format."""
+
 FORGOTTEN = (
     "/etc/ssh/ssh_host_dsa_key*",
     "/var/lib/systemd/random-seed",
@@ -46,6 +53,8 @@ class System(Record):
 
     obstacle: str = ""
     """Why nothing was renewed."""
+    has_old_keys: bool = False
+    """The rest was renewed, but not each ssh host key."""
     cloud_init: CloudInit = CloudInit()
     takes_seed: bool = False
     """Its cloud-init is switched on, and a first boot has to follow."""
@@ -61,7 +70,7 @@ def renew(host: Host, sockets: Sequence[str], name: str, *, has_seed: bool) -> S
         if obstacle := mount_linux(handle):
             return System(obstacle="it is not Linux; run sysprep in it" if obstacle == WINDOWS else obstacle)
         _renew_machine_id(handle)
-        _renew_host_keys(host, handle, name)
+        has_old_keys = not _renew_host_keys(host, handle, name)
         _rename(handle, name)
         for path in (path for pattern in FORGOTTEN for path in handle.glob_expand(pattern)):
             handle.rm_f(path)
@@ -69,29 +78,50 @@ def renew(host: Host, sockets: Sequence[str], name: str, *, has_seed: bool) -> S
         takes_seed = found.is_installed and (has_seed or found.was_seeded)
         if takes_seed:
             guest_cloud_init.switch_on(handle)
+        if takes_seed and not found.ignores_addresses:
+            guest_cloud_init.remove_network_files(handle)
         handle.umount_all()
         handle.shutdown()
-        return System(cloud_init=found, takes_seed=takes_seed)
+        return System(has_old_keys=has_old_keys, cloud_init=found, takes_seed=takes_seed)
 
 
 def _renew_machine_id(handle: Any) -> None:
     new = f"{uuid.uuid4().hex}\n".encode()
     for path in ("/etc/machine-id", "/var/lib/dbus/machine-id"):
         # An image that has never booted has none, and makes its own.
-        if re.fullmatch(r"[0-9a-f]{32}\s*", read_text(handle, path)):
+        if re.fullmatch(r"[0-9a-f]{32}\s*", _read_linked(handle, path)):
             handle.write(path, new)
 
 
-def _renew_host_keys(host: Host, handle: Any, name: str) -> None:
-    """Replace the keys that are there: without cloud-init, Debian makes no missing ones."""
+def _read_linked(handle: Any, path: str) -> str:
+    """Return the text of a file, or of the one that a link leads to; nothing if there is none."""
+    return read_text(handle, handle.realpath(path)) if handle.is_file(path, followsymlinks=True) else ""
+
+
+def _list_host_keys(handle: Any) -> list[str]:
+    """Return where sshd looks for its keys."""
+    texts = (_read_linked(handle, path) for pattern in SSHD_CONFIGS for path in handle.glob_expand(pattern))
+    named = ("".join(groups) for text in texts for groups in NAMED_KEY.findall(text))
+    return sorted({*named, *(f"/etc/ssh/ssh_host_{kind}_key" for kind in KEY_TYPES)})
+
+
+def _renew_host_keys(host: Host, handle: Any, name: str) -> bool:
+    """Replace the keys that are there, and tell whether those were all. Debian would make no missing ones."""
+    is_whole = not handle.glob_expand(DROPBEAR_KEYS)
     with tempfile.TemporaryDirectory(prefix="kvmha-keys-", dir="/run") as folder:
-        for kind in KEY_TYPES:
-            path = f"/etc/ssh/ssh_host_{kind}_key"
-            new = os.path.join(folder, kind)
-            if handle.is_file(path):
+        for number, path in enumerate(_list_host_keys(handle)):
+            old = _read_linked(handle, path)
+            if "PRIVATE KEY" in old:
+                hint = _read_linked(handle, f"{path}.pub").partition(" ")[0] or path
+                kind = next((kind for kind in KEY_TYPES if kind in hint), "ed25519")
+                new = os.path.join(folder, str(number))
                 host.run("ssh-keygen", "-q", "-t", kind, "-N", "", "-C", name, "-f", new, timeout=KEYGEN_TIMEOUT_S)
                 for suffix in ("", ".pub"):
                     handle.write(path + suffix, host.read_bytes(new + suffix))
+            elif old or handle.is_symlink(path):
+                # An agent has the private key, or a file system that is not mounted here.
+                is_whole = False
+    return is_whole
 
 
 def _rename(handle: Any, name: str) -> None:

@@ -1,13 +1,30 @@
-"""The tools that prepare a new guest's system: xorriso, openssl, and libguestfs, which no simulated node has."""
+"""The tools that prepare a new guest's system: xorriso, openssl, and what kvmha has libguestfs do in a clone."""
 
 from __future__ import annotations
 
 import hashlib
 import sys
 
-from tests.sim.programs import Exit, NotPlayed, library, program
+from kvmha.tools.guest_images import system_identity
+from kvmha.tools.guest_images.guest_cloud_init import CloudInit
+from tests.sim.programs import Exit, NotPlayed, library, program, replace
 
-library("guestfs", None)
+
+class Binding:
+    """libguestfs is installed, but a simulated disk has no file system."""
+
+    @staticmethod
+    def GuestFS(**_options):
+        raise NotPlayed("libguestfs")
+
+
+def renew_identity(_host, _sockets, _name, *, has_seed):
+    """Find a Linux with cloud-init, which has not had a seed before."""
+    return system_identity.System(cloud_init=CloudInit(is_installed=True), takes_seed=has_seed)
+
+
+library("guestfs", Binding)
+replace(system_identity, "renew", renew_identity)
 
 
 @program("xorriso")

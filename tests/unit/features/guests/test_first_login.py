@@ -181,3 +181,16 @@ def test_two_commands_before_one_start_both_count(step):
 def test_a_system_that_has_never_run_gets_a_whole_first_boot():
     found = set_login(CloudInit(is_installed=True), "user=admin")
     assert (sorted(found.waiting), sorted(found.waiting_settings)) == (["meta-data", "user-data"], ["runcmd", "user"])
+
+
+def test_a_key_for_root_is_not_locked_out_and_root_gets_no_key_of_another_user():
+    seed = make_seed(f"ssh-key={KEY}")
+    assert read_first_part(seed.list_files(MACHINE, "root")["user-data"])["disable_root"] is False
+    found = set_login(USED.replace(user="root"), f"ssh-key={KEY}")
+    assert set_login(found, "address=dhcp").waiting_settings["disable_root"] is False
+    assert "disable_root" not in set_login(found, "user=admin", f"ssh-key={KEY}").waiting_settings
+
+
+@pytest.mark.parametrize(("found", "name"), [(USED, None), (CloudInit(is_installed=True), "web4")])
+def test_only_a_system_that_has_never_run_is_given_its_name(found, name):
+    assert yaml.safe_load(set_login(found, "address=dhcp").waiting["meta-data"]).get("local-hostname") == name
