@@ -75,7 +75,10 @@ def format_state(state: GuestBackupState, now: float) -> str:
         parts = ["no backup yet"]
     else:
         suffix = "" if state.last.is_frozen else " without frozen file systems"
-        parts = [f"backed up {format_age(state.age_s or 0.0)}{suffix}{', overdue' if state.is_overdue else ''}"]
+        suffix = " while it was stopped" if state.last.was_stopped else suffix
+        parts = [f"backed up {format_age(state.age_s or 0.0)}{suffix}"]
+        if state.is_overdue:
+            parts.append("overdue since its stop" if state.lacks_last_writes else "overdue")
         parts += filter(None, (state.last.warning, _format_proof(state, now)))
     if state.failure:
         parts.append(f"the last try failed: {state.failure}")

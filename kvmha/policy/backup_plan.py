@@ -1,7 +1,7 @@
 """Backups of guests: which node makes which one now, when the next is due, and what is overdue.
 
 Invariant: what is not known counts as no backup; and none begins without quorum, or on a node that is in maintenance
-or being emptied.
+or being emptied. A stopped guest needs one, unless it is known to be as its last one has it.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from kvmha.policy import backup_records, units
 from kvmha.policy.backup_records import BackupRecord, UpkeepRecord
 from kvmha.policy.fencing_proof import format_age
+from kvmha.policy.scores import INFINITY
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.record import Record
 
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from kvmha.policy.backup_records import ProofRecord
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
+    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, Resource
 
 PASSWORD_FILE = "/etc/kvmha/backup.key"
 """Where nodes have the password of the repositories, unless the description names another file."""
@@ -35,6 +36,9 @@ USUAL_START_MIN = 60
 
 RETRY_S = 1800
 """How long after a failure a backup is tried again, unless it is made more often anyway."""
+
+REREAD_S = 30 * DAY_S
+"""After so long a stopped guest is backed up again: another program may have written to its disks."""
 
 
 def parse_duration(text: str) -> int:
@@ -99,6 +103,12 @@ class ClusterBackups(Record):
     """At a standby, by guest of the other site, the ids of the backups that its replica needs."""
     pulled_at: float = 0.0
     """When the last of those has come."""
+    stopped: tuple[str, ...] = ()
+    """The guests that are stopped on purpose."""
+    kept_stopped: tuple[str, ...] = ()
+    """Of those, the ones that are at another site, or in a restore or a removal: their disks are not backed up."""
+    unchanged: tuple[str, ...] = ()
+    """The guests that were stopped at their last backups, and have not run or been changed since."""
 
     def with_stored(self, stored: Mapping[str, BackupRecord]) -> ClusterBackups:
         """Return the same with the last backups that the repository has, whatever the cluster was told of them."""
@@ -107,7 +117,8 @@ class ClusterBackups(Record):
             known = self.backups.get(guest, BackupRecord())
             found = stored.get(guest, BackupRecord())
             backups[guest] = known.replace(at=found.at, id=found.id, is_frozen=found.is_frozen)
-        return self.replace(backups=backups)
+        unchanged = tuple(guest for guest in self.unchanged if backups[guest].id == self.backups[guest].id)
+        return self.replace(backups=backups, unchanged=unchanged)
 
 
 class GuestBackupState(Record):
@@ -120,9 +131,9 @@ class GuestBackupState(Record):
     limit_s: float
     """The age from which on it is overdue."""
     is_overdue: bool
-    """The last one is too old. A guest that does not run is not overdue: its disks do not change."""
+    """The last one is too old, or from before the guest's stop."""
     is_missing: bool
-    """The guest runs, and has no backup."""
+    """The guest has no backup."""
     node: str
     """Who makes the next one; empty for nobody."""
     obstacle: str = ""
@@ -133,11 +144,21 @@ class GuestBackupState(Record):
     failure: str = ""
     """Why the last try failed; empty if it did not."""
     proof: ProofRecord | None = None
+    has_limit: bool = True
+    """Its backup can become too old: not that of a stopped guest that is unchanged, or at another site."""
+    lacks_last_writes: bool = False
+    """The guest is stopped on purpose, and has run or was changed since the last one."""
 
     @property
     def is_well(self) -> bool:
         """Whether there is a backup as fresh as it has to be, and the last proof did not fail."""
-        return not (self.is_overdue or self.is_missing or (self.proof is not None and self.proof.has_failed))
+        return not (self.is_overdue or self.is_missing or self.is_bad)
+
+    @property
+    def is_bad(self) -> bool:
+        """Whether the last backup is too old or did not start, which is worse than a wait for the next one."""
+        is_too_old = self.is_overdue and (self.age_s or 0.0) > self.limit_s
+        return is_too_old or (self.proof is not None and self.proof.has_failed)
 
 
 def judge_backups(snapshot: ClusterSnapshot, *, now: float, utc_offset_s: int = 0) -> tuple[GuestBackupState, ...]:
@@ -148,6 +169,12 @@ def judge_backups(snapshot: ClusterSnapshot, *, now: float, utc_offset_s: int = 
     known = snapshot.backups
     if known is None:
         return ()
+    active = {guest.name for guest in snapshot.guests if guest.nodes}
+    known = known.replace(
+        stopped=tuple(name for name in known.stopped if name not in active),
+        kept_stopped=tuple(name for name in known.kept_stopped if name not in active),
+        unchanged=tuple(name for name in known.unchanged if name not in active),
+    )
     guests = [guest for guest in snapshot.guests if known.settings.of_guest(guest.name).every_s]
     return tuple(
         _judge_guest(snapshot, known, guest, now, utc_offset_s) for guest in sorted(guests, key=lambda each: each.name)
@@ -161,21 +188,26 @@ def _judge_guest(
     last = _find_last(record, now)
     age_s = None if last is None else max(now - last.at, 0.0)
     limit_s = overdue_after_s(known.settings.of_guest(guest.name).every_s, known.settings.window)
-    node, obstacle = choose_node(snapshot, guest)
+    node, obstacle = choose_node(snapshot, guest) if guest.nodes else _choose_for_stopped(snapshot, known, guest)
+    is_away = not guest.nodes and (guest.is_at_other_site or bool(guest.lacks_ticket))
+    has_limit = not is_away and (last is None or guest.name not in known.unchanged)
+    lacks_last_writes = has_limit and last is not None and guest.name in known.stopped
     running = running_backups(snapshot).get(guest.name, {})
     return GuestBackupState(
         guest=guest.name,
         last=last,
         age_s=age_s,
         limit_s=limit_s,
-        is_overdue=bool(guest.nodes) and age_s is not None and age_s > limit_s,
-        is_missing=bool(guest.nodes) and last is None,
+        is_overdue=lacks_last_writes or (has_limit and age_s is not None and age_s > limit_s),
+        is_missing=has_limit and last is None,
         node=next(iter(sorted(running)), node),
         obstacle=obstacle,
         next_at=next_time(known, guest.name, now=now, utc_offset_s=utc_offset_s) if node else None,
         running_since=min(running.values(), default=None),
         failure=record.failure if backup_records.is_past(record.failed_at, now) else "",
         proof=known.proofs.get(guest.name),
+        has_limit=has_limit,
+        lacks_last_writes=lacks_last_writes,
     )
 
 
@@ -185,12 +217,20 @@ def _find_last(record: BackupRecord, now: float) -> BackupRecord | None:
 
 
 def next_time(known: ClusterBackups, guest: str, *, now: float, utc_offset_s: int) -> float:
-    """Return when the next backup of a guest may begin, wherever it runs: now, or later."""
+    """Return when the next backup of a guest may begin, wherever it runs: now, or later.
+
+    One follows each stop. One also follows the next start: by the last backup, a restore would leave the guest stopped.
+    """
     every_s = known.settings.of_guest(guest).every_s
     window = known.settings.window
     record = known.backups.get(guest, BackupRecord())
     last = _find_last(record, now)
-    next_at = now if last is None else next_slot(last.at, every_s, window, utc_offset_s)
+    if last is not None and guest in known.unchanged:
+        next_at = next_slot(last.at + max(REREAD_S - every_s, 0), every_s, window, utc_offset_s)
+    elif last is None or last.was_stopped or guest in known.stopped:
+        next_at = now
+    else:
+        next_at = next_slot(last.at, every_s, window, utc_offset_s)
     if record.failed_at and backup_records.is_past(record.failed_at, now):
         next_at = max(next_at, record.failed_at + min(RETRY_S, every_s))
     return next_opening(max(next_at, now), window, utc_offset_s)
@@ -208,6 +248,42 @@ def choose_node(snapshot: ClusterSnapshot, guest: Resource) -> tuple[str, str]:
         return "", "it is on several nodes"
     obstacle = node_obstacle(snapshot, guest.nodes[0])
     return ("", obstacle) if obstacle else (guest.nodes[0], "")
+
+
+def _choose_for_stopped(snapshot: ClusterSnapshot, known: ClusterBackups, guest: Resource) -> tuple[str, str]:
+    """Return the node that backs up a guest that does not run, or nothing and the reason.
+
+    It is one that could start the guest: first that of the last backup, and after a failure the next one.
+    """
+    obstacles = {
+        "no quorum": snapshot.is_quorate is not True,
+        "it is at another site": guest.is_at_other_site or guest.lacks_ticket,
+        "another command keeps it stopped": guest.name in known.kept_stopped,
+        "the cluster does not manage it": not guest.is_managed,
+        "it is not known what runs on all nodes": any(node.is_unclean or node.is_pending for node in snapshot.nodes),
+        "the cluster may start it": guest.pending or (guest.is_wanted and any(r.pending for r in snapshot.resources)),
+    }
+    if obstacle := next(filter(obstacles.get, obstacles), ""):
+        return "", obstacle
+    nodes = sorted(node.name for node in snapshot.members if _can_read(snapshot, node, guest))
+    if not nodes:
+        return "", "no node can read its disks"
+    # A ban may be for a node without the storage. A guest that is banned everywhere still needs its backup.
+    nodes = [name for name in nodes if snapshot.score(guest.name, name) > -INFINITY] or nodes
+    record = known.backups.get(guest.name, BackupRecord())
+    if record.failed_on in nodes:
+        return nodes[(nodes.index(record.failed_on) + 1) % len(nodes)], ""
+    return max(nodes, key=lambda name: (name == record.node, snapshot.score(guest.name, name))), ""
+
+
+def _can_read(snapshot: ClusterSnapshot, node: Node, guest: Resource) -> bool:
+    """Tell whether a node works on backups, and has current replicas of a guest's disks that it may open."""
+    below = (each for each in snapshot.resources if {each.name, each.parent} & {*guest.requires_promoted})
+    return (
+        not node_obstacle(snapshot, node.name)
+        and all(snapshot.replica_scores(disk).get(node.name) for disk in guest.disks)
+        and all(node.name in each.promoted for each in below)
+    )
 
 
 def node_obstacle(snapshot: ClusterSnapshot, name: str) -> str:
@@ -319,6 +395,8 @@ def format_problems(states: Iterable[GuestBackupState]) -> tuple[str, ...]:
         reason = f" ({state.failure})" if state.failure else f" ({state.obstacle})" if state.obstacle else ""
         if state.is_missing:
             problems.append(f"{state.guest}: no backup{reason}")
+        elif state.lacks_last_writes:
+            problems.append(f"{state.guest}: backup overdue since its stop{reason}")
         elif state.is_overdue:
             problems.append(f"{state.guest}: last backup {format_age(state.age_s or 0.0)}{reason}")
         elif state.proof is not None and state.proof.has_failed:

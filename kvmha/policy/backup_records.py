@@ -62,6 +62,12 @@ class BackupRecord(Record):
     failure: str = ""
     warning: str = ""
     """What looked wrong when it was made."""
+    failed_on: str = ""
+    """The node of the last failure."""
+    was_stopped: bool = False
+    """The guest did not run when it was made."""
+    stopped_as: tuple[str, ...] = ()
+    """Words for the state of that guest, by which a later start shows; none once it is known to have changed."""
 
 
 class ProofRecord(Record):

@@ -43,6 +43,8 @@ class Claim(Record):
     """The id of its task."""
     caller: str = ""
     """The task of which this one is a step."""
+    gives_way: bool = False
+    """It ends for another command on its guest, and for a drain: those wait, and are not refused."""
 
 
 def is_rival(held: Claim, wanted: Claim) -> bool:
@@ -52,6 +54,13 @@ def is_rival(held: Claim, wanted: Claim) -> bool:
     if {held.kind, wanted.kind} in ({DRAIN}, {DRAIN, MIGRATE}):
         return True
     return bool(set(held.guests) & set(wanted.guests)) and (held.kind != READ or wanted.kind == CHANGE)
+
+
+def makes_way(held: Claim, wanted: Claim) -> bool:
+    """Tell whether a claim ends for another one."""
+    if not held.gives_way or wanted.gives_way or wanted.kind == STOP or held.task == (wanted.caller or wanted.task):
+        return False
+    return wanted.kind == DRAIN or bool(set(held.guests) & set(wanted.guests))
 
 
 def describe(claim: Claim, now: float) -> str:

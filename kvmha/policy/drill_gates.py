@@ -206,7 +206,8 @@ def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
 def judge_own_backups(snapshot: ClusterSnapshot, *, now: float) -> BackupState | None:
     """Return whether the backups that the cluster makes are fresh; None if it makes none."""
     states = backup_plan.judge_backups(snapshot, now=now)
-    problems = backup_plan.format_problems(states)
+    # The backup that follows a stop may wait for the night.
+    problems = backup_plan.format_problems(state for state in states if state.is_missing or state.is_bad)
     message = "; ".join(problems) or "every guest has a fresh backup"
     return BackupState(is_fresh=not problems, said=message) if states else None
 

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Any
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy import backup_records
 from kvmha.policy.backup_records import BACKUP, BLOCK, PROOF, UPKEEP, BackupRecord
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
+from kvmha.tools.pacemaker.cib import own_properties, stopped_backups
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 if TYPE_CHECKING:
@@ -61,13 +62,12 @@ def read_description(host: Host) -> ClusterDescription | None:
     return _read_cluster(host)[1]
 
 
-def _read_cluster(host: Host) -> tuple[cib.Cib, ClusterDescription | None]:
+def _read_cluster(host: Host) -> tuple[cib.Document, ClusterDescription | None]:
     document = cib.query_document(host, timeout=CLUSTER_TIMEOUT_S)
-    live = document.records
-    described, _problems = cluster_source.read_applied_description(live)
+    described, _problems = cluster_source.read_applied_description(document.records)
     if described is None:
         described, _problems = cluster_source.read_node_description(host, document.root)
-    return live, described
+    return document, described
 
 
 def read_known(host: Host) -> ClusterBackups:
@@ -89,7 +89,13 @@ def record_backup(host: Host, guest: str, record: BackupRecord) -> None:
 def record_failure(host: Host, guest: str, reason: str) -> None:
     """Have the cluster keep why a backup failed, beside the last one that did not. Raises CommandError."""
     at = host.wall_clock()
-    _write(host, guest, lambda before: before.replace(failed_at=at, failure=reason))
+    node = own_name(host)
+    _write(host, guest, lambda before: before.replace(failed_at=at, failure=reason, failed_on=node))
+
+
+def record_change(host: Host, guest: str) -> None:
+    """Have the cluster keep that the last backup is no longer what a stopped guest has. Raises CommandError."""
+    cib.apply_edit(host, lambda root: stopped_backups.mark_changed(root, guest), timeout=CLUSTER_TIMEOUT_S)
 
 
 def record_proof(host: Host, guest: str, proof: ProofRecord) -> None:

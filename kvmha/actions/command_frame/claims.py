@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.command_frame import tasks
 from kvmha.host import CommandError
 from kvmha.nodes import lock
-from kvmha.policy.claims import STOP, Claim, describe, is_rival
+from kvmha.policy.claims import STOP, Claim, describe, is_rival, makes_way
 from kvmha.record import plain
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.stored_json import from_plain
@@ -38,6 +38,11 @@ POLL_S = 0.05
 
 TIE_S = 2.0
 """Seconds for which, of two commands that see each other, that of the first node waits for the other to give way."""
+
+WAY_LIMIT_S = 60.0
+"""Seconds for a claim that gives way to end."""
+
+WAY_POLL_S = 1.0
 
 
 def read_own(host: Host) -> list[Claim]:
@@ -112,6 +117,13 @@ class Claimant:
                 if is_cluster is not None:
                     _store(self._host, lambda claims: _without(claims, claim), is_cluster=is_cluster, ended=claim.task)
 
+    def find_waiter(self) -> Claim | None:
+        """Return the claim of a command to which this one has to give way."""
+        if not self._claim.gives_way:
+            return None
+        waiters = (other for other in query(self._access) if makes_way(self._claim, other))
+        return next(filter(self._may_run, waiters), None)
+
     def _confirm(self) -> None:
         """Wait until the cluster has the claim, and no rival that was taken at the same time."""
         host = self._host
@@ -121,7 +133,8 @@ class Claimant:
             if self._claim in published:
                 rival = self._find_other_rival(published)
                 if rival is None or rival.node < self._claim.node or host.now() > since + TIE_S:
-                    return self._refuse(rival)
+                    self._refuse(rival)
+                    return self._wait_for_way(published)
         raise CommandError(
             (attrd_updater.PROGRAM,),
             with_remedy(
@@ -129,11 +142,21 @@ class Claimant:
             ),
         )
 
+    def _wait_for_way(self, published: Iterable[Claim]) -> None:
+        """Wait for the end of the claims that give way to this one; they see it within seconds."""
+        for held in (held for held in published if makes_way(held, self._claim)):
+            polls = self._host.poll(WAY_LIMIT_S, WAY_POLL_S)
+            if all(held in query(self._access) and self._may_run(held) for _ in polls):
+                self._refuse(held)
+
+    def _is_rival(self, held: Claim) -> bool:
+        return is_rival(held, self._claim) and not makes_way(held, self._claim)
+
     def _find_own_rival(self, claims: Iterable[Claim]) -> Claim | None:
-        return next((held for held in claims if is_rival(held, self._claim)), None)
+        return next(filter(self._is_rival, claims), None)
 
     def _find_other_rival(self, published: Iterable[Claim]) -> Claim | None:
-        rivals = (held for held in published if held.node != self._claim.node and is_rival(held, self._claim))
+        rivals = (held for held in published if held.node != self._claim.node and self._is_rival(held))
         return next(filter(self._may_run, rivals), None)
 
     def _may_run(self, held: Claim) -> bool:

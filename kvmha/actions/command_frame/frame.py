@@ -83,6 +83,7 @@ class Operation:
         self._kept: dict[str, contextlib.ExitStack] = {}
         self._may_write: bool = not is_dry_run and (outer is None or outer._may_write)
         self._is_written = False
+        self._claimant: Claimant | None = None
         self.is_dry_run: bool = is_dry_run or (outer is not None and outer.is_dry_run)
         self.has_changed = False
         self.remedy = task.remedy
@@ -164,7 +165,13 @@ class Operation:
         if self._outer is not None:
             self._outer.release(name)
 
-    def _claim(self, guests: tuple[str, ...], kind: ClaimKind, wait_s: float, say: progress.Say) -> None:
+    def find_waiter(self) -> Claim | None:
+        """Return the claim of a command that waits for the end of this one, which gives way. Raises CommandError."""
+        return self._claimant.find_waiter() if self._claimant is not None else None
+
+    def _claim(
+        self, guests: tuple[str, ...], kind: ClaimKind, wait_s: float, say: progress.Say, *, gives_way: bool
+    ) -> None:
         task = self._top._task
         host = self._access.host
         claim = Claim(
@@ -177,8 +184,9 @@ class Operation:
             since=round(host.wall_clock()),
             task=task.id,
             caller=os.environ.get(CALLER, ""),
+            gives_way=gives_way,
         )
-        claimant = Claimant(self._access, claim)
+        claimant = self._claimant = Claimant(self._access, claim)
         if self._may_write:
             self._stack.enter_context(lock.hold_when_free(host, claimant.hold, wait_s, say))
         elif kind != STOP:
@@ -287,13 +295,15 @@ def operate(
     remedy: str = SAME_COMMAND,
     is_dry_run: bool = False,
     is_background: bool = False,
+    gives_way: bool = False,
     wait_s: float = 0.0,
     say: progress.Say = progress.say_nothing,
 ) -> Iterator[Operation]:
     """Claim guests for a command, and be its frame. A dry run is refused alike, and holds and writes nothing.
 
     Raises HeldError if another command still has one of them after ``wait_s``; ``say`` is told of the wait.
-    ``details`` and ``remedy`` go into the task, which every user can read.
+    ``details`` and ``remedy`` go into the task, which every user can read. A command that ``gives_way`` asks
+    ``find_waiter`` every few seconds, and ends if there is one.
     """
     outer: Operation | None = running_command.operation.get()
     task = outer._task if outer else _make_task(host, verb, guests, details, remedy, is_background=is_background)
@@ -310,7 +320,7 @@ def operate(
             stack.callback(lambda: outer.note_change() if operation.has_changed else None)
         stack.enter_context(operation._stack)
         if guests or kind == DRAIN:
-            operation._claim(guests, kind, wait_s, say)
+            operation._claim(guests, kind, wait_s, say, gives_way=gives_way)
         operation._top._write_task(guests)
         yield operation
 

@@ -202,4 +202,4 @@ class RunWatch:
     def _counts(self, result: OperationResult) -> bool:
         if result.node == self._stops_on:
             return result.rc not in RUNS
-        return not result.interval_ms and (result.operation != "monitor" or result.rc in RUNS)
+        return result.shows_run

@@ -22,7 +22,7 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import guest_definitions
-from kvmha.tools.pacemaker.cib import editor, target_role
+from kvmha.tools.pacemaker.cib import editor, stopped_backups, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
 if TYPE_CHECKING:
@@ -86,6 +86,8 @@ class GuestChange(Record):
         open_disks.write(root, add=self.still_open, remove=(*earlier.disks, *self.guest.disks))
         for edit in self.also:
             edit(root)
+        if is_new or self.previous != self.stored:
+            stopped_backups.mark_changed(root, self.name)
         if is_new and self.is_stopped:
             target_role.write(root, self.name, target_role.STOPPED)
         if self.previous == self.stored and not self.fields:

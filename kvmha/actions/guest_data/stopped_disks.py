@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
+from kvmha import running_command
 from kvmha.actions.command_frame import guest_watch, unfinished
 from kvmha.actions.guest_data.disk_identity import identify_stopped
 from kvmha.actions.guest_data.guest_files import read_stopped_guest_files
@@ -24,6 +25,7 @@ from kvmha.tools.qemu import qemu_nbd
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
+    from kvmha.actions.command_frame.frame import Operation
     from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Element
 
@@ -113,9 +115,12 @@ class StartWatch:
         return live.root
 
     def check(self, *, is_last: bool = False) -> None:
-        """Raise ViewInterruptedError if there was a start, or a restore."""
+        """Raise ViewInterruptedError if there was a start or a restore, or the command has to give way."""
         if not is_last and self._host.now() < self._next:
             return
         if self._runs.has_run(self._read_cluster()):
             raise ViewInterruptedError(self._guest, "backup interrupted: the guest was started (run the backup again)")
+        operation: Operation | None = running_command.operation.get()
+        if not is_last and operation is not None and (waiter := operation.find_waiter()):
+            raise ViewInterruptedError(self._guest, f"backup interrupted for {waiter.verb} on {waiter.node}")
         self._next = self._host.now() + QUERY_INTERVAL

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import backup_settings, pool_resources, primary_role, stored_description
 from kvmha.cluster.description import cluster_yaml as description
+from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import start_times
 from kvmha.cluster.state.cluster import FactsCache, gather_definitions, gather_snapshot, read_facts
 from kvmha.cluster.state.update_record import find_updated_node
@@ -23,7 +24,14 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
-from kvmha.tools.pacemaker.cib import own_properties, pool_disks, site_records
+from kvmha.tools.pacemaker.cib import (
+    kept_stopped,
+    own_properties,
+    pool_disks,
+    site_records,
+    stopped_backups,
+    target_role,
+)
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 if TYPE_CHECKING:
@@ -109,7 +117,7 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
         wanted = wanted or applied
     has_definitions = files.definitions or not files.cib
     nodes = gather_definitions(host, text, source, _definitions_folder(files, host)) if has_definitions else ()
-    backups = read_backups(document.records, applied or wanted)
+    backups = read_backups(document, applied or wanted)
     updated_node = find_updated_node(document.records)
     _check_node_states(document.root, source)
     processors = 0 if files.cib else _count_processors(host)
@@ -274,11 +282,12 @@ def read_applied_description(live: cib_reader.Cib) -> tuple[ClusterDescription |
     return (None, ()) if applied is None else _with_live_disks(applied, live)
 
 
-def read_backups(live: cib_reader.Cib, description: ClusterDescription | None) -> ClusterBackups | None:
+def read_backups(document: cib_reader.Document, description: ClusterDescription | None) -> ClusterBackups | None:
     """Return what a cluster knows of its backups; None where its description asks for none."""
     settings = backup_settings.from_description(description)
     if settings is None:
         return None
+    live = document.records
     records = own_properties.read(live, backup_records.BLOCK)
     backups, proofs = backup_records.parse_records(records)
     try:
@@ -287,9 +296,17 @@ def read_backups(live: cib_reader.Cib, description: ClusterDescription | None) -
         # Then no backup of a replica is removed.
         pulled = {}
         pulled_at = 0.0
-    maintenance = backup_records.parse_upkeep(records)
+    guests = (resource for resource in live.primitives() if resource.agent in GUEST_AGENTS)
     return ClusterBackups(
-        settings=settings, backups=backups, proofs=proofs, upkeep=maintenance, pulled=pulled, pulled_at=pulled_at
+        settings=settings,
+        backups=backups,
+        proofs=proofs,
+        upkeep=backup_records.parse_upkeep(records),
+        pulled=pulled,
+        pulled_at=pulled_at,
+        stopped=tuple(guest.id for guest in guests if target_role.is_stopped(live, guest)),
+        kept_stopped=tuple(kept_stopped.read_stop_notes(document.root)),
+        unchanged=stopped_backups.list_unchanged(document.root, settings, backups),
     )
 
 

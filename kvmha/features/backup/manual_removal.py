@@ -56,6 +56,8 @@ def remove_backups(
         for place, _backups in places:
             repository.refuse_unwritable(place)
         if operation.proceed():
+            if has_cluster and catalog.newest(guest) in chosen:
+                cluster_records.record_change(host, guest)
             for place, backups in places:
                 removal.remove_backups(place, backups, "by kvmha backup remove")
         return chosen

@@ -21,6 +21,7 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import MIB
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import stopped_backups
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -127,6 +128,8 @@ def _back_up(
     if cost.warning:
         system_log.write("kvmha", f"{guest}: {cost.warning}", priority=system_log.WARNING, fields=fields)
     system_log.write("kvmha", text, fields=fields)
+    # By the CIB from before the view: a start since then shows as a change.
+    words = stopped_backups.describe_guests(document.root, settings, [guest])[guest] if identity is None else ()
     return BackupRecord(
         at=stored.at,
         id=stored.id,
@@ -134,6 +137,8 @@ def _back_up(
         seconds=host.now() - begun,
         is_frozen=stored.is_frozen,
         warning=cost.warning,
+        was_stopped=identity is None,
+        stopped_as=tuple(sorted(words)),
     )
 
 

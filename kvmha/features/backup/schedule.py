@@ -28,13 +28,14 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.actions.command_frame.progress import Say
     from kvmha.host import Host
     from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
     from kvmha.policy.claims import ClaimKind
+    from kvmha.policy.cluster_snapshot import Resource
 
     MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]
 
@@ -63,6 +64,8 @@ class RunOrder(Record):
     wait_s: float = 0.0
     """For another command on the guest, and for another backup of this node, to end."""
     is_by_timer: bool = False
+    gives_way: bool = False
+    """It ends for another command on the guest, which is stopped: people stop a guest to work on it."""
     is_dry_run: bool = False
 
 
@@ -75,13 +78,19 @@ def make_due_backups(host: Host, order: RunOrder) -> Iterator[BackupOutcome]:
     """Make each backup that is due on this node, and yield what came of it. Raises UserError, CommandError."""
     # What a killed process left is ended also if nothing is due. The cluster is gathered only if something is: most
     # clusters have no backups set up, and are looked at every few minutes.
-    if not (node_work.is_idle(host) if order.is_dry_run else node_work.end_dead_work(host)) or not _may_be_due(host):
+    if not (node_work.is_idle(host) if order.is_dry_run else node_work.end_dead_work(host)):
+        return
+    guests = read_guests(host)
+    known = cluster_records.read(host)
+    if known is not None and not order.is_dry_run:
+        _record_starts(host, known)
+    if known is None or not _may_be_due(known, guests, host.wall_clock()):
         return
     tried: set[str] = set()
     # A backup may take hours: the next guest may have moved meanwhile, or its node be drained.
-    while guest := next((name for name in _find_due(host) if name not in tried), ""):
-        tried.add(guest)
-        yield try_backup(host, guest, order)
+    while guest := next((each for each in _find_due(host) if each.name not in tried), None):
+        tried.add(guest.name)
+        yield try_backup(host, guest.name, order.replace(gives_way=not guest.nodes))
 
 
 def read_guests(host: Host) -> tuple[str, ...]:
@@ -90,24 +99,30 @@ def read_guests(host: Host) -> tuple[str, ...]:
     return tuple(resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS)
 
 
-def _may_be_due(host: Host) -> bool:
-    """Tell by the configuration alone whether a backup is due on any node."""
-    guests = read_guests(host)
-    known = cluster_records.read(host)
-    now = host.wall_clock()
-    return known is not None and any(
+def _record_starts(host: Host, known: ClusterBackups) -> None:
+    """Have the cluster keep which guests have run since their stops were backed up, before a reboot hides that."""
+    started = [guest for guest, record in known.backups.items() if record.stopped_as and guest not in known.unchanged]
+    if started and cluster_source.gather_live_snapshot(host).is_quorate:
+        for guest in started:
+            cluster_records.record_change(host, guest)
+
+
+def _may_be_due(known: ClusterBackups, guests: Iterable[str], now: float) -> bool:
+    """Tell by the CIB alone whether a backup is due on any node."""
+    return any(
         backup_plan.next_time(known, guest, now=now, utc_offset_s=local_offset_s(now)) <= now
         for guest in guests
-        if known.settings.of_guest(guest).every_s
+        if known.settings.of_guest(guest).every_s and guest not in known.kept_stopped
     )
 
 
-def _find_due(host: Host) -> tuple[str, ...]:
+def _find_due(host: Host) -> list[Resource]:
     snapshot = cluster_source.gather_live_snapshot(host)
     if live_cluster.are_guests_moved(snapshot):
-        return ()
+        return []
     now = host.wall_clock()
-    return backup_plan.choose_due(snapshot, own_name(host), now=now, utc_offset_s=local_offset_s(now))
+    due = backup_plan.choose_due(snapshot, own_name(host), now=now, utc_offset_s=local_offset_s(now))
+    return [guest for name in due for guest in snapshot.guests if guest.name == name]
 
 
 def make_backup(host: Host, guest: str, order: RunOrder, say: Say = say_nothing) -> BackupOutcome:
@@ -125,6 +140,7 @@ def make_backup(host: Host, guest: str, order: RunOrder, say: Say = say_nothing)
             remedy="the same command makes a new backup",
             is_dry_run=order.is_dry_run,
             is_background=order.is_by_timer,
+            gives_way=order.gives_way,
             wait_s=order.wait_s,
             say=say,
         ) as operation,

@@ -69,6 +69,8 @@ def _find_end_of_rest(host: Host) -> float:
     guests = cluster_source.gather_live_snapshot(host).guests
     saved = [guest for guest in guests if known.settings.of_guest(guest.name).every_s]
     own = [guest.name for guest in saved if live_cluster.may_run_here(host, document, guest)]
+    # Which node backs up a stopped guest changes with the state of the others.
+    own += [guest.name for guest in saved if not guest.nodes and guest.name not in known.kept_stopped]
     provable = [guest.name for guest in saved] if proof_schedule.can_prove(host) else []
     for at in (now + seconds for seconds in range(0, timer_rest.LONGEST_S + 1, STEP_S)):
         offset_s = schedule.local_offset_s(at)

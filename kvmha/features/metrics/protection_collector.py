@@ -179,11 +179,10 @@ def add_fence_proofs(snapshot: ClusterSnapshot, samples: Samples, *, now: float)
 
 
 def add_backups(snapshot: ClusterSnapshot, samples: Samples, *, now: float) -> None:
-    """Add the ages of the guests' backups; a guest that does not run has no limit, as its disks do not change."""
-    runs = {guest.name for guest in snapshot.guests if guest.nodes}
+    """Add the ages of the guests' backups; a stopped guest whose last writes are backed up has no limit."""
     for state in backup_plan.judge_backups(snapshot, now=now):
         samples.add("kvmha_backup_age_seconds", state.age_s, state.guest)
-        samples.add("kvmha_backup_limit_seconds", state.limit_s if state.guest in runs else None, state.guest)
+        samples.add("kvmha_backup_limit_seconds", state.limit_s if state.has_limit else None, state.guest)
         if state.proof is not None:
             samples.add("kvmha_backup_proof_age_seconds", now - state.proof.at, state.guest)
             if state.proof.has_passed or state.proof.has_failed:

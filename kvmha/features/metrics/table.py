@@ -174,7 +174,7 @@ PROTECTION = (*_metrics("protection", "ha_cluster_pacemaker_", {
     "fence_proof_age_seconds": ("node device from_node", "Age of the last trial"),
     "power_cycle_age_seconds": ("node", "Time since the node was last really fenced, or switched off in a trial"),
     "backup_age_seconds": ("guest", "Age of the guest's last backup"),
-    "backup_limit_seconds": ("guest", "Age at which the backup is overdue: twice its interval, for guests that run"),
+    "backup_limit_seconds": ("guest", "Age at which the backup is overdue; none once a stop is backed up"),
     "backup_proof_age_seconds": ("guest", "Time since the guest was last started from its backup, to prove it"),
     "backup_proof_passed": ("guest", "1 if it started then, 0 if not; absent if that is not known"),
     "backup_verified_age_seconds": ("repository", "Time since a part of the repository's data was read and checked"),

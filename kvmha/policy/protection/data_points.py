@@ -100,7 +100,7 @@ def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Prote
         *backup_plan.format_problems(states),
     )
     if problems:
-        is_bad = any(place.damage for place in places) or not all(each.is_well or each.is_missing for each in states)
+        is_bad = any(place.damage for place in places) or any(each.is_bad for each in states)
         level: Level = BAD if is_bad else REDUCED
         yield ProtectionPoint(
             name="backup",
@@ -111,7 +111,11 @@ def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Prote
         )
         return
     oldest = max((state for state in states if state.last), key=lambda state: state.age_s or 0.0, default=None)
-    age = f"oldest backup: {oldest.guest}, {fencing_proof.format_age(oldest.age_s or 0.0)}" if oldest else "none runs"
+    age = (
+        f"oldest backup: {oldest.guest}, {fencing_proof.format_age(oldest.age_s or 0.0)}"
+        if oldest
+        else "all at another site"
+    )
     parts = [format_count(len(states), "guest"), age, backup_upkeep.format_done("verified", places[0].verified_age_s)]
     parts += [backup_upkeep.format_done("copied", place.copied_age_s) for place in places[1:]]
     yield ProtectionPoint(name="backup", level=WELL, said=", ".join(parts), summary=", ".join(parts[:2]))

@@ -87,7 +87,7 @@ def test_what_is_not_well_is_said_and_is_the_exit_code(status, record, proof, co
 
 def test_a_backup_that_is_being_made_and_one_that_nobody_makes(status):
     assert "n2 has been making one since 07:00" in status(**{"kvmha-backup-web1": str(int(NOW - HOUR))})[1]
-    assert "no node makes the next backup: it does not run" in status(nodes=())[1]
+    assert "no node makes the next backup: n2 is being emptied" in status(shutdown="1")[1]
 
 
 def test_as_json_every_value_is_there(status):

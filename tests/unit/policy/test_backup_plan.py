@@ -111,7 +111,9 @@ def test_the_oldest_comes_first():
         pytest.param(changed_node(attributes={"shutdown": "0"}), "", id="does-not-shut-down"),
         pytest.param(changed_node(is_online=False), "n1 is not online", id="offline"),
         pytest.param(changed_node(is_unclean=True), "n1 is not online", id="lost"),
-        pytest.param(changed_guest(nodes=()), "it does not run", id="stopped"),
+        pytest.param(changed_guest(nodes=(), pending="Starting"), "the cluster may start it", id="starting"),
+        pytest.param(changed_guest(nodes=(), is_managed=False), "the cluster does not manage it", id="unmanaged"),
+        pytest.param(changed_guest(nodes=(), disks=("r0",)), "no node can read its disks", id="no replica"),
         pytest.param(changed_guest(pending="Migrating"), "it is migrating", id="moving"),
         pytest.param(changed_guest(pending="Stopping"), "it is stopping", id="stopping"),
         pytest.param(changed_guest(pending="Monitoring"), "", id="first-monitor"),
@@ -192,10 +194,40 @@ def test_the_hours_in_which_the_window_is_closed_make_nothing_overdue():
     assert state(cluster(often.replace(window=""), web1=made(3 * HOUR))).is_overdue
 
 
-def test_a_guest_that_does_not_run_is_not_overdue():
-    first, *others = CLUSTER.resources
-    stopped = cluster(web1=made(300 * HOUR)).replace(resources=(first.replace(nodes=()), *others))
-    assert state(stopped).is_well
+def stopped(record: BackupRecord, unchanged: tuple[str, ...] = (), **changes: object) -> ClusterSnapshot:
+    """Return the cluster in which web1 is stopped on purpose."""
+    snapshot = changed_guest(**{"nodes": (), "target_role": "Stopped", **changes})
+    return snapshot.replace(backups=cluster(web1=record).backups.replace(stopped=("web1",), unchanged=unchanged))
+
+
+@pytest.mark.parametrize("age", [-60, 0, 60, 300 * HOUR])
+def test_a_stop_needs_a_backup_whatever_the_clocks_say(age):
+    assert state(stopped(made(age))).is_overdue
+    assert backup_plan.choose_due(stopped(made(age)), "n1", now=NOW) == ("web1",)
+    assert state(stopped(made(age), ("web1",))).is_well
+    assert backup_plan.choose_due(stopped(made(age), ("web1",)), "n1", now=NOW) == ()
+
+
+def test_a_guest_that_is_to_stop_and_still_runs_keeps_its_interval():
+    found = state(stopped(made(60), nodes=("n1",)))
+    assert (found.is_well, found.next_at > NOW) == (True, True)
+
+
+def test_a_guest_that_the_cluster_cannot_start_is_backed_up_at_its_usual_time():
+    def down(age):
+        return changed_guest(nodes=()).replace(backups=cluster(web1=made(age)).backups)
+
+    assert (state(down(60)).is_well, backup_plan.choose_due(down(60), "n1", now=NOW)) == (True, ())
+    assert (state(down(3 * DAY)).is_overdue, backup_plan.choose_due(down(3 * DAY), "n1", now=NOW)) == (True, ("web1",))
+
+
+def test_the_old_disks_of_a_guest_at_another_site_are_not_backed_up():
+    found = state(stopped(made(300 * HOUR), is_at_other_site=True))
+    assert (found.is_well, found.node) == (True, "")
+
+
+def test_after_a_failure_another_node_tries_a_stopped_guest():
+    assert [state(stopped(made(60, failed_on=node))).node for node in ("", "n1", "n2")] == ["n1", "n2", "n1"]
 
 
 def test_a_guest_has_its_own_interval_or_no_backups():

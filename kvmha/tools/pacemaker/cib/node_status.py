@@ -48,6 +48,11 @@ class OperationResult(Record):
     """Whether the result came with the list of parameters whose change needs a restart. Without it all need one."""
     migrate_target: str = ""
 
+    @property
+    def shows_run(self) -> bool:
+        """Whether it is a start, a stop or a migration, or a probe that has found the resource running."""
+        return not self.interval_ms and (self.operation != "monitor" or self.rc in (*RUNNING, *DEGRADED))
+
 
 class FailedOperation(Record):
     """An operation that failed and was not cleaned up."""

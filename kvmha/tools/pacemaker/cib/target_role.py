@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.tools.pacemaker.cib import editor, kept_stopped
+from kvmha.tools.pacemaker.cib import editor, kept_stopped, stopped_backups
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,3 +30,5 @@ def write(root: Element, resource: str, role: str | None) -> None:
     editor.set_value(root, element, "meta_attributes", NAME, role)
     if kept is not None:
         element.insert(place, kept)
+    if role != STOPPED:
+        stopped_backups.mark_changed(root, resource)

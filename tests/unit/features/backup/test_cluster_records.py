@@ -90,7 +90,7 @@ def test_every_node_reads_the_settings_and_the_last_backups():
     assert cluster_records.read_known(host).settings.repository == "/srv/backup"
     cluster_records.record_backup(host, "db1", DONE)
     cluster_records.record_failure(host, "db1", "repository: no answer")
-    assert records(host) == {"db1": DONE.replace(failed_at=5000.0, failure="repository: no answer")}
+    assert records(host) == {"db1": DONE.replace(failed_at=5000.0, failure="repository: no answer", failed_on="n1")}
     cluster_records.record_backup(host, "db1", DONE.replace(at=6000.0))
     assert records(host) == {"db1": DONE.replace(at=6000.0)}, "a backup ends the failure"
     proof = ProofRecord(at=5000.0, id="ab12", state=ANSWERS, seconds=14.0)

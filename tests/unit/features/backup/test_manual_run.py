@@ -77,7 +77,8 @@ def test_a_node_of_another_version_is_understood(host, capsys, record):
     host.output = f"Warning: Permanently added 'n2'\n{answer(record=record)}\nConnection closed."
     assert main(["backup", "run", "there", "--json"], host) == 0
     (outcome,) = json.loads(capsys.readouterr().out)
-    assert (outcome["record"], outcome["dry_run"]) == ({**OLD_RECORD, "warning": ""}, False)
+    newer = {"warning": "", "failed_on": "", "was_stopped": False, "stopped_as": []}
+    assert (outcome["record"], outcome["dry_run"]) == ({**OLD_RECORD, **newer}, False)
 
 
 @pytest.mark.parametrize(

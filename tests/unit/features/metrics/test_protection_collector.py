@@ -160,7 +160,9 @@ def test_a_backup_has_its_age_and_the_age_at_which_it_is_overdue():
     settings = BackupSettings(repository="/srv/backup", password_file="/etc/kvmha/backup.key")
     record = BackupRecord(at=NOW - 60)
     proof = ProofRecord(at=NOW - DAY_S, id="a", state="booted")
-    backups = ClusterBackups(settings=settings, backups={"a": record, "b": record}, proofs={"a": proof})
+    backups = ClusterBackups(
+        settings=settings, backups={"a": record, "b": record}, proofs={"a": proof}, unchanged=("b",)
+    )
     samples = Samples()
     guests = (guest("a", nodes=("n1",)), guest("b"), guest("c", nodes=("n1",)))
     protection_collector.add_backups(pair(*guests, backups=backups), samples, now=NOW)

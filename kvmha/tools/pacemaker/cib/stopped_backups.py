@@ -1,0 +1,52 @@
+"""Whether a stopped guest is still as its last backup has it. No clock is asked: two nodes have two.
+
+The record of such a backup has a word for each action of the guest in Pacemaker's history. Any other action is a start,
+or stands in the place of one. A node forgets its history when it reboots, and a restore leaves none. So whoever starts
+or changes the guest removes the words, and the timer does so for the starts of other programs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+
+from kvmha.policy import backup_records
+from kvmha.tools.pacemaker.cib import editor, node_status
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from kvmha.policy.backup_plan import BackupSettings
+    from kvmha.policy.backup_records import BackupRecord
+    from kvmha.tools.pacemaker.cib import Element
+
+
+def describe_guests(root: Element, settings: BackupSettings, guests: Iterable[str]) -> dict[str, set[str]]:
+    """Return by guest the words for its actions, and one for the disks that its backups leave out."""
+    words = {guest: {_digest(sorted(settings.of_guest(guest).without))} for guest in guests}
+    for result in node_status.operation_results(root) if words else ():
+        if result.resource in words and result.shows_run:
+            # The numbers of the calls begin anew after a reboot.
+            words[result.resource].add(_digest((result.node, result.operation, result.call, result.rc, result.at)))
+    return words
+
+
+def list_unchanged(root: Element, settings: BackupSettings, backups: Mapping[str, BackupRecord]) -> tuple[str, ...]:
+    """Return the guests that were stopped at their last backups, and have not run or been changed since."""
+    words = describe_guests(root, settings, (guest for guest, record in backups.items() if record.stopped_as))
+    return tuple(guest for guest in sorted(words) if words[guest] <= set(backups[guest].stopped_as))
+
+
+def mark_changed(root: Element, guest: str) -> None:
+    """Have a guest's last backup no longer count as what its disks hold."""
+    name = backup_records.BACKUP + guest
+    block = editor.find_element(root, backup_records.BLOCK)
+    for pair in () if block is None else block:
+        if pair.get("name") == name:
+            record = backup_records.parse_records({name: pair.get("value", "")})[0].get(guest)
+            if record is not None and record.stopped_as:
+                pair.set("value", backup_records.format_record(record.replace(stopped_as=())))
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(repr(value).encode()).hexdigest()[:12]
