@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import stored_disks
 from kvmha.cli.backup_choice import choose, confirm_loss, format_backup
+from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.features.restore.restore_folder import restore_to_folder
 from kvmha.features.restore.restore_in_place import InPlaceOrder, RestoredDisks, restore_in_place
+from kvmha.features.snapshots.undo_snapshot import KEPT_FOR
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.secret_names import hide_logins
 from kvmha.remedy import about, advise, with_remedy
@@ -82,7 +84,7 @@ def _write_folder(
             "domain.xml there has the guest's own name, UUID and disks: change them before you start a guest from it"
         )
         report.step("the images are raw and not encrypted, whatever domain.xml says about the original disks")
-    return {"folder": folder, "disks": dict(zip(targets, images)), "objections": [], "notes": []}
+    return {"folder": folder, "disks": dict(zip(targets, images)), "objections": [], "notes": [], "undo": None}
 
 
 def _overwrite(
@@ -97,16 +99,31 @@ def _overwrite(
             report.step(line)
         for disk in plan.disks:
             report.step(f"  {verb} {disk.target}: {disk.path} on {host.name()}, {format_bytes(disk.size)}")
-        confirm_loss(args, f"What {guest} has written to these disks since this backup will be lost.")
+        if plan.obstacle:
+            report.step(f"  its present state cannot be kept: {plan.obstacle}")
+            report.step(f"  {'would verify' if args.dry_run else 'verifies'} the backup first")
+            confirm_loss(args, f"What {guest} has written to these disks since this backup will be lost.")
+        else:
+            confirm_loss(args, f"{guest} goes back to this backup. Its present state is kept for {KEPT_FOR}.")
 
     command = _format_command(args, backup)
-    order = InPlaceOrder(disks=tuple(args.disks), verify=args.verify, override=args.override, command=command)
-    restored = restore_in_place(host, restic, backup, order, confirm, print_progress, is_dry_run=args.dry_run)
+    order = InPlaceOrder(disks=tuple(args.disks), verify=args.verify, command=command)
+    restored = restore_in_place(
+        host, restic, backup, order, confirm, make_options(args, host, "backup restore", report)
+    )
     if not args.dry_run:
         for note in (*restored.notes, with_remedy("restored", advise(f"kvmha guest start {guest}", "starts it"))):
             report.step(f"{guest}: {note}")
+    if restored.kept is not None:
+        report.step(about(guest, restored.kept.describe()))
     paths = {disk.target: disk.path for disk in restored.disks}
-    return {"folder": None, "disks": paths, "objections": restored.objections, "notes": restored.notes}
+    return {
+        "folder": None,
+        "disks": paths,
+        "objections": restored.objections,
+        "notes": restored.notes,
+        "undo": restored.kept,
+    }
 
 
 def _format_command(args: argparse.Namespace, backup: Backup) -> str:

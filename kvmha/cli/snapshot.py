@@ -14,13 +14,14 @@ from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import start_report
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
-from kvmha.features.snapshots import new_snapshot, snapshot_records, snapshot_restore
+from kvmha.features.snapshots import new_snapshot, reversible_restore, snapshot_records, snapshot_restore
 from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, find_node
 from kvmha.features.snapshots.snapshot_timer import SnapshotTimer
 from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import MANUAL
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
+from kvmha.remedy import about
 
 if TYPE_CHECKING:
     import argparse
@@ -154,6 +155,8 @@ def remove(args: argparse.Namespace, host: Host) -> int:
 def restore(args: argparse.Namespace, host: Host) -> int:
     """Restore a snapshot, once a person has confirmed it."""
     guest = args.guest
+    if args.abort:
+        return _abort_restore(args, host)
     cluster = cluster_source.gather_live_snapshot(host)
     report = start_report(args)
     node = find_node(host, cluster, guest)
@@ -169,20 +172,35 @@ def restore(args: argparse.Namespace, host: Host) -> int:
     chosen = snapshot_restore.choose_snapshot(host, cluster, listed, guest, args.id)
     snapshot = chosen.snapshot
     options = make_options(args, host, "snapshot restore", report)
-    confirm_loss(args, f"{guest} is stopped, and what it has written since {_made_at(snapshot)} is lost.")
-    sizes = snapshot_restore.restore_snapshot(host, chosen, options, with_definition=args.with_definition)
+    confirm_loss(args, f"{guest} is stopped, and goes back to {_made_at(snapshot)}.")
+    restored = reversible_restore.restore_snapshot(host, chosen, options, with_definition=args.with_definition)
+    sizes = restored.sizes
     if args.dry_run:
         amounts = ", ".join(f"{format_bytes(size)} of {target}" for target, size in sizes.items())
         report.step(f"{guest}: would be stopped, and restored to {_made_at(snapshot)}: {amounts}")
     else:
         report.step(f"{guest}: restored to {_made_at(snapshot)}; the cluster starts it, unless it is disabled")
+    if restored.kept is not None:
+        report.step(about(guest, restored.kept.describe()))
     report.finish(
         snapshot=snapshot,
         node=node,
         changed_bytes=sizes,
         with_definition=args.with_definition,
         problems=listed.problems,
+        undo=restored.kept,
     )
+    return 0
+
+
+def _abort_restore(args: argparse.Namespace, host: Host) -> int:
+    if args.id is not None or args.with_definition:
+        raise UserError("--abort: cannot be used with an ID or --with-definition (leave them out)")
+    check_confirmation(args.guest, args.guest if args.confirm is None else args.confirm)
+    report = start_report(args)
+    reversible_restore.abort_restore(host, args.guest, make_options(args, host, "snapshot restore", report))
+    report.step(f"{args.guest}: {'would get' if args.dry_run else 'has'} its data from before the restore again")
+    report.finish(guest=args.guest)
     return 0
 
 

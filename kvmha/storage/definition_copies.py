@@ -51,6 +51,7 @@ RECORD_BLOCKS = (
     "kvmha-places",
     "kvmha-removed-snapshots",
     "kvmha-site",
+    "kvmha-undo-snapshots",
 )
 """kvmha's other properties, but for those of commands that are under way."""
 

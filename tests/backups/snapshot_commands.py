@@ -34,5 +34,5 @@ class SnapshotCommands:
     def restore(self, snapshot_id="", code=0):
         return self(f"restore web1 {snapshot_id} --confirm web1", code)
 
-    def ids(self):
-        return [row["id"] for row in self("list --json")]
+    def ids(self, *kinds):
+        return [row["id"] for row in self("list --json") if row["kind"] in kinds or not kinds]

@@ -119,7 +119,8 @@ def test_a_guest_on_ceph_and_in_a_folder_has_snapshots_and_backups(node, guest, 
         assert read() == holds(byte, 6)
     snapshot(f"remove web1 {first}")
     start_on(guest, **disks)
-    snapshot(f"remove web1 {second}")
+    for snapshot_id in (second, *snapshot.ids("undo")):
+        snapshot(f"remove web1 {snapshot_id}")
     assert rbd(node, "snap ls web1-vda") == ""
 
 

@@ -50,7 +50,7 @@ def test_a_running_guest_goes_back_and_forth_and_its_backups_are_right(guest, sn
     guest.check()
     assert f"snapshot {first} removed in its images" in snapshot(f"remove web1 {first}")
     snapshot.restore()
-    assert (guest.digests(), snapshot.ids()) == (later, [second])
+    assert (guest.digests(), snapshot.ids("manual")) == (later, [second])
     guest.sh("qemu-img check large.qcow2; qemu-img check b.qcow2")
 
 

@@ -19,7 +19,7 @@ from kvmha.policy.guest import NO_ROOM_MARK
 from kvmha.policy.pool_state import PoolProblem, PoolSample
 from kvmha.tools.block import lvm
 from kvmha.tools.pacemaker import cib, first_cib
-from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, shutdown_hold, ups_drain
+from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, shutdown_hold, undo_snapshots, ups_drain
 from kvmha.tools.systemd import timer_rest
 from tests.fakes import FakeHost
 
@@ -116,6 +116,16 @@ def test_each_section_starts_its_timer(node):
     assert node.list_started() == ["snapshot"]
     node.answer(systemctl="exit 3")
     assert node.list_started() == []
+
+
+def test_the_snapshots_timer_runs_for_what_a_restore_has_left(node):
+    stored_description.write(node.root, PLAIN)
+    kept_stopped.stop_resources(node.root, ["web1"], note="vda", undo=kept_stopped.Undo())
+    assert node.list_started() == ["snapshot"]
+    kept_stopped.cancel_stop(node.root, ["web1"])
+    assert node.list_started() == []
+    undo_snapshots.write(node.root, "web1", undo_snapshots.Note(at=1, node="n1"))
+    assert node.list_started() == ["snapshot"]
 
 
 def test_a_home_pulls_while_a_guest_is_away(node):

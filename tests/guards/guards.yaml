@@ -1312,8 +1312,8 @@ restore-older-move:
 restore-note-reaches-all:
   harm: a restore writes although only its own part of a split cluster keeps the guest stopped
   file: actions/guest_data/overwritten_disks.py
-  text: '            _confirm_note(host, guest)'
-  instead: '            pass'
+  text: 'reason = guest_watch.obstacle(guest_watch.gather_snapshot(host, guest), guest)'
+  instead: 'reason = ""'
   tests:
     - sim/test_backups.py::test_a_restore_writes_nothing_if_only_its_own_node_may_have_the_note_that_keeps_the_guest_stopped
 
@@ -1629,6 +1629,70 @@ restore-runs-at-home:
   instead: 'pass'
   tests:
     - sim/test_guards_of_sites.py::test_a_restore_at_the_standby_does_not_add_a_guest_that_runs_at_home
+
+restore-taken-back:
+  harm: a restore that fails leaves half written disks
+  file: features/snapshots/reversible_restore.py
+  text: 'if not _is_to_take_back(host, operation, guest):'
+  instead: 'if True:'
+  tests:
+    - sim/test_undone_restores.py::test_a_failed_restore_is_taken_back_at_once
+
+restore-killed-taken-back:
+  harm: a restore that is killed leaves half written disks
+  file: features/snapshots/snapshot_timer.py
+  text: 'interrupted_restores.start_abort(host, guest, undo)'
+  instead: 'pass'
+  tests:
+    - sim/test_undone_restores.py::test_the_timer_takes_a_killed_restore_back
+
+restore-keeps-state:
+  harm: a restore overwrites what it has failed to keep
+  file: features/snapshots/undo_snapshot.py
+  text: 'raise CommandError((f"{self._guest}:",), with_remedy(problem, remedy)) from None'
+  instead: 'pass'
+  tests:
+    - sim/test_undone_restores.py::test_nothing_is_written_unasked_if_the_snapshot_fails
+
+restore-keeps-first-state:
+  harm: a repeated restore keeps half written disks in place of the old state
+  file: features/snapshots/undo_snapshot.py
+  text: 'self._complete(earlier) if earlier.snapshot else self._make()'
+  instead: 'self._make()'
+  tests:
+    - sim/test_undone_restores.py::test_a_repeated_restore_keeps_the_state_before_the_first
+
+restore-verifies:
+  harm: a damaged backup destroys disks that can have no snapshot
+  file: features/restore/restore_in_place.py
+  text: '(not is_dry_run and (obstacle or not is_untouched))'
+  instead: 'False'
+  tests:
+    - sim/test_undone_restores.py::test_without_a_snapshot_all_of_the_backup_is_read_before_the_first_write
+
+restore-room-for-undo:
+  harm: the kept state and the restored data fill the thin pool
+  file: features/snapshots/undo_snapshot.py
+  text: 'snapshot_restore.check_room(self._host, cluster, sizes)'
+  instead: 'pass'
+  tests:
+    - sim/test_undone_restores.py::test_without_a_snapshot_all_of_the_backup_is_read_before_the_first_write
+
+restore-undo-needed:
+  harm: the only whole state of a half written guest expires
+  file: policy/disk_snapshots.py
+  text: ' and snapshot.id not in needed'
+  instead: ''
+  tests:
+    - unit/policy/test_disk_snapshots.py::test_the_state_before_a_restore_stays_for_its_time_and_while_it_is_needed
+
+restore-genid:
+  harm: a domain controller does not learn that it was set back
+  file: actions/guest_config/generation_id.py
+  text: 'cib.apply_edit(host, edit)'
+  instead: 'pass'
+  tests:
+    - sim/test_undone_restores.py::test_each_restore_renews_the_generation_id
 
 snapshot-disks-changed:
   harm: snapshot restore overwrites a disk that is not the snapshot's

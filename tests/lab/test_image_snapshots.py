@@ -38,7 +38,11 @@ def test_a_guest_moves_with_its_snapshots_and_is_restored_there(cluster, pool): 
     kvmha(cluster, "n2", "snapshot", "restore", "new1", "--confirm", "new1")
     cluster.run("n2", "qemu-io", "-r", "-U", "-c", "read -P 0 4M 1M", IMAGE)
     cluster.wait("new1 runs again", lambda: cluster.guest_nodes().get("new1"))
-    assert listed("n3") == [first]
+    (kept,) = set(listed("n3")) - {first}
+    kvmha(cluster, "n2", "snapshot", "restore", "new1", kept, "--confirm", "new1")
+    cluster.run("n2", "qemu-io", "-r", "-U", "-c", "read -P 7 4M 1M", IMAGE)
+    cluster.wait("new1 runs once more", lambda: cluster.guest_nodes().get("new1"))
+    assert first in listed("n3")
 
 
 @pytest.mark.slow

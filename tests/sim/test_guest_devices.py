@@ -192,7 +192,8 @@ def test_a_snapshot_keeps_its_name_and_definition_after_the_loss_of_its_node():
     assert has_bridges(second="br0")(world)
     type_lines(world, "snapshot restore gw old --with-definition --confirm gw")
     assert (has_bridges(first="br0", second="br0")(world), has_media("")(world)) == (True, True)
-    type_lines(world, "snapshot remove gw old")
+    undos = (row["id"] for row in ask(world, "snapshot list gw") if row["kind"] == "undo")
+    type_lines(world, *(f"snapshot remove gw {name}" for name in ("old", *undos)))
     folders = (node.files.find(f"{RECORDS}/{find_defined(world, 'gw').uuid}") for node in world.nodes.values())
     assert [folder.names() for folder in folders] == [[], [], []]
 

@@ -15,6 +15,7 @@ from tests.sim.descriptors import RawStream
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.moments import held
 from tests.sim.pair import NODES, describe_state, edit_cib, fill_pool, replica, retag, snapshots
+from tests.sim.tools import timers
 from tests.sim.tools.lvm import CHUNK
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs.pair import LATER, VDA, VDB, find_snapshot, is_restored, with_snapshot
@@ -70,7 +71,7 @@ def test_the_guest_is_stopped_gets_the_blocks_that_differ_and_starts_again(world
     assert writes == [f"/dev/drbd100 at {LATER}", f"/dev/drbd101 at {LATER}"]
     assert (done.err, is_restored(world), invariants.find_leftovers(world)) == ("", True, [])
     assert "web1: restored to snapshot aa11" in [text for _time, _name, text, _fields in world.nodes["n1"].log]
-    assert [volume.device for volume in snapshots(world, "n1")] == [None, None]
+    assert [volume.device for volume in snapshots(world, "n1")] == [None] * 4
 
 
 @pytest.mark.lasting_fault("a disk is detached by hand")
@@ -304,10 +305,17 @@ def test_a_guest_that_does_not_stop_is_not_written_and_may_run_on(world, monkeyp
     assert (writes, invariants.find_leftovers(world), round(world.clock - began)) == ([], [], 10)
 
 
-def test_after_a_failed_write_the_guest_stays_stopped_until_the_restore_is_repeated(world):
-    watch_writes(world, failing="/dev/drbd101")
+def test_a_restore_that_cannot_be_taken_back_either_keeps_the_guest_stopped_and_can_be_repeated(world):
+    timers.stop(world, "kvmha-snapshot.timer")
+    writes = []
+
+    def fail_from_second_write_on(_process, name):
+        writes.extend([name] if name.startswith("NBD: write") else [])
+        return name.startswith("NBD: write") and len(writes) > 1
+
+    world.on_step = fail_from_second_write_on
     err = world.kvmha("n1", RESTORE, rc=1).err
-    assert "half written, and the cluster keeps it stopped; on n1: kvmha snapshot restore web1 aa11)" in err
+    assert "is unfinished (the cluster keeps it stopped, and gives it its old data again as soon as it can)" in err
     world.settle()
     assert (invariants.find_leftovers(world), invariants.find_qemus(world)) == (["web1 is kept stopped"], [])
     # The block that was written needs no room again.

@@ -175,7 +175,9 @@ def test_both_parts_are_made_restored_and_removed_as_one():
     write_while_stopped(world)
     world.kvmha("n1", RESTORE, rc=0)
     assert ([open_image(world).records, disks[1].records], invariants.find_leftovers(world)) == (before, [])
-    world.kvmha("n1", f"snapshot remove web1 {row['id']}", rc=0)
+    assert [sorted(each["disks"]) for each in list_snapshots(world)] == [["vda", "vdb", "vdc"]] * 2
+    for each in list_snapshots(world):
+        world.kvmha("n1", f"snapshot remove web1 {each['id']}", rc=0)
     assert (list_snapshots(world), open_image(world).qcow2.snapshots) == ([], {})
 
 

@@ -79,7 +79,7 @@ USES_VERBS = {
         "migration.migrate",
         "migration.supervision",
     },
-    "restore": {"site.watch"},
+    "restore": {"site.watch", "snapshots.reversible_restore", "snapshots.undo_snapshot"},
     "site": {"backup.last_backup", "backup.machine_backup", "backup.maintenance", "guests.remove"},
 }
 

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.guest import GuestIdentity
     from kvmha.tools.pacemaker.cib import Element
+    from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 
 LIBVIRT_TIMEOUT_S = 15.0
 
@@ -273,9 +274,12 @@ def write_disks(
     disks: Sequence[GuestDisk],
     write: Callable[[GuestDisk, Callable[[], None]], None],
     snapshot: str = "",
+    *,
+    keep: Callable[[Undo], Undo | None],
 ) -> None:
     """Call ``write`` for each disk, with a function that raises if the guest is started.
 
+    Before that, ``keep`` turns the way back that there is so far into the one that holds during the writes.
     Until they are whole the cluster does not start the guest, whoever enables it, and also if this process dies.
     ``write`` raises UserError only before it writes to its disk. Raises UserError, CommandError.
     """
@@ -284,8 +288,10 @@ def write_disks(
     watch = stopped_disks.StartWatch(host, guest, is_restore=True)
     before = cib.query_document(host).root
     note = kept_stopped.read_stop_note(before, guest)
+    undo = kept_stopped.find_way_back(before, guest)
+    targets = ",".join(disk.target for disk in disks)
     try:
-        keep_stopped(host, guest, ",".join(disk.target for disk in disks), snapshot)
+        keep_stopped(host, guest, targets, snapshot, undo)
     except CommandError as error:
         raise UserError(about(guest, f"cannot tell the cluster to keep it stopped: {error} (try again)")) from None
     operation.note_change()
@@ -293,11 +299,19 @@ def write_disks(
         try:
             if any(disk.target not in note.split(",") for disk in disks):
                 _confirm_note(host, guest)
+            if undo is not None and (kept := keep(undo)) != undo:
+                undo = kept
+                keep_stopped(host, guest, targets, snapshot, undo)
+                # A node that has missed this would take the disks for whole.
+                _confirm_note(host, guest)
             held.enter_context(held_disks.hold_disks(host, (disk.disk for disk in disks)))
             write(disks[0], watch.check)
         except UserError:
+            if undo is not None and undo.snapshot:
+                raise
             held.close()
-            keep_stopped(host, guest, note, kept_stopped.read_snapshot(before, guest))
+            earlier = kept_stopped.read_undo(before, guest)
+            keep_stopped(host, guest, note, kept_stopped.read_snapshot(before, guest), earlier)
             if not had_changed:
                 operation.note_reverted()
             raise
@@ -342,13 +356,13 @@ def _confirm_note(host: Host, guest: str) -> None:
         raise UserError(about(guest, reason))
 
 
-def keep_stopped(host: Host, guest: str, note: str, snapshot: str = "") -> None:
+def keep_stopped(host: Host, guest: str, note: str, snapshot: str = "", undo: Undo | None = None) -> None:
     """Have the cluster keep a guest stopped, with the disks that are not whole as the note; without one, no longer."""
 
     def edit(root: Element) -> None:
         kept_stopped.refuse_at_other_site(root, guest)
         kept_stopped.cancel_stop(root, [guest])
         if note:
-            kept_stopped.stop_resources(root, [guest], note=note, snapshot=snapshot)
+            kept_stopped.stop_resources(root, [guest], note=note, snapshot=snapshot, undo=undo)
 
     cib.apply_edit(host, edit)

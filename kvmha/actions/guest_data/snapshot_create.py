@@ -39,8 +39,15 @@ class NewSnapshot(Record):
 class SnapshotMaker:
     """Makes one snapshot. A node on which a step fails is left out, and the others continue."""
 
-    def __init__(self, host: Host, nodes: Mapping[str, Host], disks: Sequence[ReplicatedDisk]) -> None:
+    def __init__(
+        self,
+        host: Host,
+        nodes: Mapping[str, Host],
+        disks: Sequence[ReplicatedDisk],
+        limit_percent: int = CREATE_LIMIT_PERCENT,
+    ) -> None:
         self._host = host
+        self._limit_percent = limit_percent
         self.nodes = nodes
         self.disks = disks
         self._generations: dict[str, list[str]] = {}
@@ -68,10 +75,10 @@ class SnapshotMaker:
     def _prepare(self, name: str) -> None:
         self.origins[name] = thin_replicas.find_volumes(self.nodes[name], self.disks)
         for pool in (volume.pool for volume in self.origins[name].values()):
-            if pool.used_percent > CREATE_LIMIT_PERCENT:
+            if pool.used_percent > self._limit_percent:
                 raise UserError(
                     f"thin pool {pool.name} is {pool.used_percent:.0f} % full",
-                    f"the limit is {CREATE_LIMIT_PERCENT} %",
+                    f"the limit is {self._limit_percent} %",
                     "extend it with lvextend, or run "
                     + advise("kvmha snapshot remove GUEST ID", blanks=["GUEST", "ID"]),
                 )

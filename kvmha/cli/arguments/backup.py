@@ -122,11 +122,12 @@ def _add_restore(verbs: Any) -> None:
     parser = verbs.add_parser(
         "restore",
         help="restore a guest or all guests, make a second guest, or write disks to a folder",
-        description="Overwrite the disks of a stopped guest with those of a backup. --add adds a guest that the "
+        description="Overwrite the disks of a stopped guest with those of a backup, after keeping their state as a "
+        "snapshot. --add adds a guest that the "
         "cluster lacks, on new disks of a pool; --all does so with all guests of the repository, and --new makes a "
         "second guest. With --as, write the disks to a new folder instead, as raw images, with the guest's "
         "definition; guest and cluster are then left alone, and with --repository no cluster is needed. Exit code 0: "
-        "restored; 1: the repository or the storage failed, and the disks may be half written, or the folder was "
+        "restored; 1: the repository or the storage failed, and the restore is taken back, or the folder was "
         "removed; or a guest does not start, or one of --all was refused; 2: bad input, or refused, and nothing was "
         "changed.",
     )
@@ -171,7 +172,7 @@ def _add_restore(verbs: Any) -> None:
     parser.add_argument(
         "--verify",
         action="store_true",
-        help="read the whole backup once before the guest's disks are touched; that takes twice as long",
+        help="read the whole backup before the disks are touched, also where a snapshot keeps their state",
     )
     add_override(parser, "continue although the backup is of another guest or disk, or a node lacks what it needs")
     add_repository(parser)

@@ -45,15 +45,22 @@ def add(subparsers: Any) -> None:
         "restore",
         help="bring a guest's disks back to a snapshot",
         description="Have the cluster stop a guest, bring its disks back to a snapshot, and let the cluster start it "
-        "again. Exit code 0: restored; 1: it failed, and the guest may be kept stopped; 2: bad input, or refused, and "
-        "the disks were not changed.",
+        "again. Its present state is kept as a snapshot first. Exit code 0: restored; 1: it failed, and is taken back; "
+        "2: bad input, or refused, and the disks were not changed.",
     )
     restore.add_argument("guest", metavar="GUEST", help="the guest's name")
     restore.add_argument("id", metavar="ID", nargs="?", help="the snapshot's id or name; by default the newest")
     restore.add_argument(
         "--with-definition", action="store_true", help="also bring back its definition, UEFI variables and TPM"
     )
-    restore.add_argument("--override", action="store_true", help="continue despite objections to that definition")
+    restore.add_argument(
+        "--override",
+        action="store_true",
+        help="continue despite objections to that definition, or if the present state cannot be kept",
+    )
+    restore.add_argument(
+        "--abort", action="store_true", help="take back an interrupted restore now, of a snapshot or of a backup"
+    )
     restore.add_argument("--confirm", metavar="GUEST", help="the guest's name again: restore without a question")
     restore.set_defaults(handler=run_late("snapshot.restore"))
     remove = verbs.add_parser(

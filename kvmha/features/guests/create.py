@@ -416,7 +416,7 @@ def _make_machine(
     if new.firmware == "bios" and NVRAM in parse_paths(xml):
         raise UserError(about(new.name, f"firmware: {new.os} needs UEFI (leave firmware out)"))
     xml = drives.add_drive(xml)[0] if new.drivers else xml
-    xml = new_machine.with_panic_device(xml)
+    xml = new_machine.with_generation_id(new_machine.with_panic_device(xml))
     return definition.complete(host, sizes.with_room(xml))[0]
 
 

@@ -34,6 +34,7 @@ from kvmha.tools.pacemaker.cib import (
     pool_disks,
     resource_name,
     target_role,
+    undo_snapshots,
 )
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
@@ -225,6 +226,7 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
         (firmware_copies.BLOCK, firmware_copies.property_name("")),
         (backup_records.BLOCK, backup_records.BACKUP),
         (backup_records.BLOCK, backup_records.PROOF),
+        (undo_snapshots.BLOCK, undo_snapshots.PREFIX),
     ):
         own_properties.rename(root, block, prefix + old, prefix + new)
     for disk in pool_disks.read(live).values():

@@ -12,7 +12,7 @@ from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRe
 from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes import own_name
 from kvmha.policy.claims import READ
-from kvmha.policy.disk_snapshots import BACKUP, DiskSnapshot, join_parts
+from kvmha.policy.disk_snapshots import BACKUP, UNDO, DiskSnapshot, join_parts
 from kvmha.record import Record
 from kvmha.remedy import about, advise, without_subject
 from kvmha.tools.pacemaker import cib
@@ -113,12 +113,12 @@ class ClusterSnapshots:
         )
 
     def choose(self, snapshot_id: str | None) -> ListedSnapshot:
-        """Return the snapshot with this id or name, or the newest that is not of a backup. Raises UserError."""
+        """Return the snapshot with this id or name, or the newest that no backup or restore made. Raises UserError."""
         chosen = [
             listed
             for listed in self.snapshots
             if snapshot_id in (listed.snapshot.id, listed.name or listed.snapshot.id)
-            or (snapshot_id is None and listed.snapshot.kind != BACKUP)
+            or (snapshot_id is None and listed.snapshot.kind not in (BACKUP, UNDO))
         ]
         if not self.snapshots or (not chosen and snapshot_id is None):
             raise UserError(about(self._guest, "no snapshot"))

@@ -25,7 +25,7 @@ from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import disk_snapshots
 from kvmha.policy.claims import READ
-from kvmha.policy.disk_snapshots import DiskSnapshot
+from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, KEEP_LIMIT_PERCENT, UNDO, DiskSnapshot
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 
@@ -80,10 +80,10 @@ def snapshot_guest(
             # So that no other node writes to them between the volumes of two disks, or of two nodes.
             held.enter_context(held_disks.hold_disks(host, parse_hard_disks(images.definition).values()))
         try:
-            volumes = _prepare_volumes(host, cluster, images, kind)
+            volumes = prepare_volumes(host, cluster, images, kind)
             if images.disks:
                 images.refuse_busy(operation, cluster)
-            maker = _ImageMaker(host, images, volumes) if images.disks or volumes is None else volumes
+            maker = ImageMaker(host, images, volumes, kind) if images.disks or volumes is None else volumes
             new = maker.plan(guest, kind)
         except (thin_replicas.NotThinError, HeldError):
             if kind == disk_snapshots.TIMER:
@@ -115,7 +115,7 @@ def format_place(nodes: Sequence[str]) -> str:
     return f"on {', '.join(nodes)}" if nodes else "in its images"
 
 
-def _prepare_volumes(host: Host, cluster: ClusterSnapshot, images: GuestImages, kind: str) -> SnapshotMaker | None:
+def prepare_volumes(host: Host, cluster: ClusterSnapshot, images: GuestImages, kind: str) -> SnapshotMaker | None:
     """Return the maker of the thin volumes; None for a guest that has only images."""
     guest = images.guest
     without = snapshot_images.list_not_replicated(images.definition)
@@ -126,22 +126,24 @@ def _prepare_volumes(host: Host, cluster: ClusterSnapshot, images: GuestImages, 
     thin_replicas.find_volumes(host, disks)
     drained = {node.name for node in cluster.members if node.is_standby}
     hosts = thin_replicas.node_hosts(host, cluster).items()
-    maker = SnapshotMaker(host, {name: node for name, node in hosts if node is host or name not in drained}, disks)
+    nodes = {name: node for name, node in hosts if node is host or name not in drained}
+    # A restore has counted the room that it needs.
+    maker = SnapshotMaker(host, nodes, disks, KEEP_LIMIT_PERCENT if kind == UNDO else CREATE_LIMIT_PERCENT)
     if kind == disk_snapshots.TIMER and own_name(host) not in maker.origins:
         # This node's snapshots say what is due: the others would get a new one every minute, and lose their old ones.
         raise CommandError((f"{guest}:",), f"no snapshot made: {'; '.join(maker.problems)}")
     return maker
 
 
-class _ImageMaker:
+class ImageMaker:
     """Makes one snapshot of a guest that has images, and maybe thin volumes too."""
 
-    def __init__(self, host: Host, images: GuestImages, volumes: SnapshotMaker | None) -> None:
+    def __init__(self, host: Host, images: GuestImages, volumes: SnapshotMaker | None, kind: str) -> None:
         self._host = host
         self._images = images
         self._volumes = volumes
         self._mark = f"{BEGUN}/{images.guest}"
-        sizes = images.prepare()
+        sizes = images.prepare(kind)
         self._part = DiskSnapshot(id="", guest=images.guest, at=int(host.wall_clock()), kind="", disks=sizes)
 
     def plan(self, guest: str, kind: str) -> NewSnapshot:

@@ -10,8 +10,9 @@ from kvmha.actions.guest_data import guest_files, live_cluster
 from kvmha.errors import UserError
 from kvmha.firmware import paths
 from kvmha.host import CommandError
+from kvmha.policy.disk_snapshots import UNDO
 from kvmha.remedy import about
-from kvmha.tools.domain import boot_order, differences, drives
+from kvmha.tools.domain import boot_order, differences, drives, moved_definition, new_machine
 from kvmha.tools.domain.disks import parse_hard_disks
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from kvmha.actions.guest_config.guest_store import ChangeOptions
     from kvmha.features.snapshots.snapshot_records import SnapshotRecord
     from kvmha.host import Host
+    from kvmha.policy.disk_snapshots import DiskSnapshot
     from kvmha.tools.pacemaker.cib import Document
 
 
@@ -34,7 +36,9 @@ def find_definition(document: Document, guest: str, record: SnapshotRecord) -> s
     loaded = {drive.source for drive in drives.list_drives(current)}
     for drive in (drive for drive in drives.list_drives(xml) if drive.source and drive.source not in loaded):
         xml = drives.with_medium(xml, drive.target, "")
-    return xml
+    # The one of that time must not come back.
+    genid = moved_definition.read_genid(current)
+    return moved_definition.with_genid(xml, genid) if genid else xml
 
 
 def describe_changes(document: Document, guest: str, record: SnapshotRecord) -> list[str]:
@@ -47,18 +51,25 @@ class RestoredDefinition:
     """A snapshot's record, checked for a guest. Raises UserError."""
 
     def __init__(
-        self, host: Host, document: Document, guest: str, record: SnapshotRecord, options: ChangeOptions
+        self, host: Host, document: Document, snapshot: DiskSnapshot, record: SnapshotRecord, options: ChangeOptions
     ) -> None:
         self._host = host
-        self._guest = guest
+        self._guest = guest = snapshot.guest
+        self._is_undo = snapshot.kind == UNDO
         self._record = record
         self._options = options
         self._params = live_cluster.find_params(document, guest)
         current = live_cluster.read_definition(host, document, guest)
         self._kept = find_definition(document, guest, record)
+        self.is_kept = bool(self._kept)
+        """Whether the definition is replaced, and not only the firmware."""
         self.xml = self._kept or current
-        """What the guest is started from afterwards."""
+        """What the guest is started from afterwards, as far as its disks are written."""
         now = parse_hard_disks(current)
+        if self._is_undo:
+            # The restore has detached them unchanged. The checks of the definition see to it that they are still free.
+            detached = parse_hard_disks(self.xml).keys() - now.keys() - snapshot.disks.keys()
+            self.xml = new_machine.with_storage(self.xml, dict.fromkeys(detached))
         for target, disk in parse_hard_disks(self.xml).items():
             # Its old source may be deleted, or another guest's by now.
             if target not in now or now[target].image.label != disk.image.label:
@@ -89,7 +100,7 @@ class RestoredDefinition:
     def _report(self, document: Document) -> None:
         report = self._options.report
         guest = self._guest
-        if not self._kept:
+        if not self._kept and not self._is_undo:
             report(
                 f"{guest}: its definition is not restored, as the cluster does not keep it, or did not keep it at "
                 "that time"

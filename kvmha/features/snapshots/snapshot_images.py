@@ -6,6 +6,7 @@ Invariant: only the guest's own QEMU changes an image while the guest may run.
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 from typing import TYPE_CHECKING
 
@@ -15,7 +16,9 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import disk_snapshots
-from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT
+from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO
+from kvmha.policy.formats import format_bytes
+from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.domain import parse_tree
@@ -108,7 +111,7 @@ class GuestImages:
         elif parse_tree(self.definition).find("devices/disk/mirror") is not None:
             raise HeldError(about(guest, "a disk is being copied"), "wait for its end")
 
-    def prepare(self) -> dict[str, int]:
+    def prepare(self, kind: str) -> dict[str, int]:
         """Return the bytes of each image, and do what would keep a frozen guest waiting. Raises UserError."""
         sizes = {}
         for target, disk in self.disks.items():
@@ -118,8 +121,9 @@ class GuestImages:
                 )
             # Also shows that the storage answers: QEMU would wait for it with the guest standing still.
             sizes[target] = self.query(target).size
-            percent = _query_percent(self._host, layers.locate(self._host, disk).path)
-            if percent > CREATE_LIMIT_PERCENT:
+            percent = _query_space(self._host, layers.locate(self._host, disk).path).percent
+            # A restore has counted the room that it needs.
+            if percent > CREATE_LIMIT_PERCENT and kind != UNDO:
                 raise CommandError(
                     (f"{self.guest}:",),
                     with_remedy(
@@ -131,6 +135,15 @@ class GuestImages:
             if self.identity is not None:
                 self._nodes[target] = self._monitor.find_top_node(self.identity, disk)
         return sizes
+
+    def check_room(self, written: Mapping[str, int]) -> None:
+        """Raise UserError if so many new bytes of these images would take over half of what is free."""
+        needed = sum(written.values())
+        for target in sorted(written):
+            free = _query_space(self._host, layers.locate(self._host, self.disks[target]).path).free
+            if needed > free / 2:
+                sizes = f"{format_bytes(int(free))} free, and the restore writes up to {format_bytes(needed)}"
+                raise UserError(about(self.guest, f"the file system of {target} has {sizes} (extend it)"))
 
     def create(self, names: Mapping[str, str]) -> None:
         """Make a snapshot with these names by target, after ``prepare``."""
@@ -162,15 +175,24 @@ def hold_disks(operation: Operation, cluster: ClusterSnapshot | None, guest: str
     operation.hold_disks_lock(guest, [node.name for node in cluster.members if node.is_online] if cluster else ())
 
 
-def _query_percent(host: Host, path: str) -> float:
-    """Return how full the file system of a file is, as df tells it; 0 for anything else."""
+class _Space(Record):
+    """That of a file system, as df tells it."""
 
-    def query() -> float:
+    percent: float = 0.0
+    free: float = math.inf
+    """Bytes."""
+
+
+def _query_space(host: Host, path: str) -> _Space:
+    """Return how full the file system of a file is; anything else counts as empty."""
+
+    def query() -> _Space:
         with contextlib.suppress(OSError):
             if path and host.kind(path) == "file":
                 status = os.statvfs(path)
                 used = status.f_blocks - status.f_bfree
-                return 100 * used / max(used + status.f_bavail, 1)
-        return 0.0
+                percent = 100 * used / max(used + status.f_bavail, 1)
+                return _Space(percent=percent, free=status.f_bavail * status.f_frsize)
+        return _Space()
 
     return host.call_with_timeout(query, what=f"{path}:", timeout=INFO_TIMEOUT_S)

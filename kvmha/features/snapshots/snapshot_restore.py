@@ -12,7 +12,6 @@ import os
 from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import guest_watch
-from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_data import overwritten_disks, snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.live_cluster import find_params
 from kvmha.actions.pools import held_disks
@@ -20,12 +19,9 @@ from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError, advise_again
 from kvmha.features.snapshots import snapshot_images
 from kvmha.features.snapshots.cluster_snapshots import find_node
-from kvmha.features.snapshots.new_snapshot import log_snapshot
-from kvmha.features.snapshots.restored_definition import RestoredDefinition, describe_changes
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.host import CommandError, CommandMissing
 from kvmha.interruption import Undisturbed
-from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, join_parts
 from kvmha.policy.units import MIB
@@ -44,16 +40,17 @@ if TYPE_CHECKING:
 
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
     from kvmha.actions.guest_data.overwritten_disks import GuestDisk
     from kvmha.actions.guest_data.thin_replicas import ReplicatedDisk
     from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, ListedSnapshot
+    from kvmha.features.snapshots.restored_definition import RestoredDefinition
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.disk_snapshots import DiskSnapshot
     from kvmha.policy.pools import PoolDisk
     from kvmha.tools.block.lvm import ThinPool
     from kvmha.tools.pacemaker.cib import Document
+    from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 
 STOP_LIMIT_S = 1800.0
 
@@ -98,46 +95,7 @@ def restore_on_node(host: Host, node: str, guest: str, words: Sequence[str]) -> 
     return code
 
 
-def restore_snapshot(
-    host: Host, listed: ListedSnapshot, options: ChangeOptions, *, with_definition: bool = False
-) -> dict[str, int]:
-    """Have the cluster stop the guest, restore its disks on this node, and let the cluster start it again.
-
-    Returns by target the bytes that may differ. Raises UserError, CommandError.
-    """
-    snapshot = listed.snapshot
-    guest = listed.snapshot.guest
-    say = options.report
-    is_dry_run = options.is_dry_run
-    if with_definition and listed.record is None:
-        cause = "a backup or an older kvmha made it, or the node that has the definition is away"
-        raise UserError(
-            about(guest, f"snapshot {snapshot.id} has no definition: {cause} (leave {WITH_DEFINITION} out)")
-        )
-    option = WITH_DEFINITION if with_definition else ""
-    again = advise(f"kvmha snapshot restore {guest} {snapshot.id} {option}", node=own_name(host))
-    remedy = "its disks may be half written, and the cluster keeps it stopped; " + again
-    with operate(
-        host, "snapshot restore", guest, details=snapshot.id, remedy=remedy, is_dry_run=is_dry_run
-    ) as operation:
-        document = operation.check_unfinished(cib.query_document(host))
-        earlier = None
-        if listed.record is not None and with_definition:
-            earlier = RestoredDefinition(host, document, guest, listed.record, options)
-        restore = _Restore(host, operation, document, snapshot, earlier)
-        if listed.record is not None and not with_definition and describe_changes(document, guest, listed.record):
-            say(
-                f"{guest}: its definition has changed since the snapshot, and is not restored ({WITH_DEFINITION} "
-                "brings it back too)"
-            )
-        sizes = restore.plan()
-        if operation.proceed(by_transaction=True):
-            sizes = restore.run(say)
-            log_snapshot(host, guest, f"restored to snapshot {snapshot.id}")
-        return sizes
-
-
-class _Restore:
+class SnapshotRestore:
     """The restore of one snapshot of this node."""
 
     def __init__(
@@ -188,6 +146,8 @@ class _Restore:
         overwritten_disks.check_before_stop(host, guest, self._least_sizes)
         self._note = kept_stopped.read_stop_note(document.root, guest)
         """The disks that an earlier restore has left half written."""
+        self._earlier_undo = kept_stopped.read_undo(document.root, guest)
+        self._undo = kept_stopped.find_way_back(document.root, guest)
         self._earlier_order = kept_stopped.read_snapshot(document.root, guest)
         self._order = f"{snapshot.id} {WITH_DEFINITION}" if earlier else snapshot.id
 
@@ -226,8 +186,13 @@ class _Restore:
         with self._open_sources() if self._note else contextlib.nullcontext({}) as sources:
             return {**self._measure(sources), **self._image_sizes}
 
-    def run(self, say: Say) -> dict[str, int]:
-        """Restore the disks, and return by target the bytes that were compared."""
+    def run(
+        self, say: Say, keep: Callable[[Undo], Undo | None], finish: Callable[[], None] = lambda: None
+    ) -> dict[str, int]:
+        """Restore the disks, and return by target the bytes that were compared.
+
+        ``keep`` is called before the first write, and ``finish`` after the last; the guest is stopped for both.
+        """
         host = self._host
         guest = self._guest
         sizes = dict(self._image_sizes)
@@ -249,10 +214,12 @@ class _Restore:
             def write(disk: GuestDisk, watch: Callable[[], None]) -> None:
                 write_disk(disk, watch)
                 # While the cluster still keeps it stopped: an encrypted system does not boot with another TPM.
-                if self._earlier is not None and disk is disks[-1]:
-                    self._earlier.write()
+                if disk is disks[-1]:
+                    if self._earlier is not None:
+                        self._earlier.write()
+                    finish()
 
-            overwritten_disks.write_disks(host, self._operation, guest, disks, write, self._order)
+            overwritten_disks.write_disks(host, self._operation, guest, disks, write, self._order, keep=keep)
         return sizes
 
     @contextlib.contextmanager
@@ -289,7 +256,7 @@ class _Restore:
             elif self._note and thin_replicas.is_current(self._host, disk):
                 sizes[disk] = _count_differences(self._host, sources[target], self._origins[target].device, parts)
         if sizes:
-            _check_room(self._host, self._cluster, sizes)
+            check_room(self._host, self._cluster, sizes)
         return {disk.target: size for disk, size in sizes.items()}
 
     def _stop_guest(self) -> tuple[GuestDisk, ...]:
@@ -298,7 +265,7 @@ class _Restore:
         guest = self._guest
         try:
             note = self._note or ",".join([*self._origins, *self._images.disks])
-            overwritten_disks.keep_stopped(host, guest, note, self._order)
+            overwritten_disks.keep_stopped(host, guest, note, self._order, self._undo)
             guest_watch.wait_until_stopped(host, guest, timeout=STOP_LIMIT_S, for_disks=True)
             # The agent writes it into the definition if the guest has come to other images.
             if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:
@@ -308,7 +275,7 @@ class _Restore:
             return overwritten_disks.find_guest_disks(host, guest, self._least_sizes, without_layers=True)
         except BaseException:
             with Undisturbed():
-                overwritten_disks.keep_stopped(host, guest, self._note, self._earlier_order)
+                overwritten_disks.keep_stopped(host, guest, self._note, self._earlier_order, self._earlier_undo)
             if not self._note:
                 self._operation.remedy = (
                     "its disks are as they were; the cluster starts it again, unless it is disabled"
@@ -331,7 +298,7 @@ class _Source(Record):
         return _read(self.fd, self.target, offset, max(min(size, self.size - offset), 0)).ljust(size, b"\0")
 
 
-def _check_room(host: Host, cluster: ClusterSnapshot, sizes: Mapping[ReplicatedDisk, int]) -> None:
+def check_room(host: Host, cluster: ClusterSnapshot, sizes: Mapping[ReplicatedDisk, int]) -> None:
     """Raise UserError if a pool on any node lacks the room for so many bytes of each disk."""
     changed = {disk.target: size for disk, size in sizes.items()}
     for name, node in thin_replicas.node_hosts(host, cluster).items():

@@ -1,4 +1,7 @@
-"""What kvmha-snapshot.timer does on a node: make room in the pools, make due snapshots, remove expired ones."""
+"""What kvmha-snapshot.timer does on a node: make room in the pools, make due snapshots, remove expired ones.
+
+It also sees to what restores leave.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from kvmha.actions.guest_data import live_cluster, removed_snapshots, snapshot_v
 from kvmha.actions.guest_data.thin_replicas import NotThinError
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
-from kvmha.features.snapshots import new_snapshot
+from kvmha.features.snapshots import interrupted_restores, new_snapshot
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecords
 from kvmha.host import CommandError, CommandMissing
@@ -21,10 +24,12 @@ from kvmha.nodes import own_name
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import backup_plan, disk_snapshots
 from kvmha.policy.claims import READ
-from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, TIMER
+from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, TIMER, UNDO, UNDO_KEPT_S
 from kvmha.policy.units import parse_duration
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, pacemaker_errors
+from kvmha.tools.pacemaker.cib import kept_stopped, undo_snapshots
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 from kvmha.tools.systemd import timer_rest
 
 if TYPE_CHECKING:
@@ -36,7 +41,8 @@ if TYPE_CHECKING:
     from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.disk_snapshots import DiskSnapshot
+    from kvmha.policy.disk_snapshots import DiskSnapshot, ImageSnapshot
+    from kvmha.tools.pacemaker.cib import Document
 
 
 class SnapshotTimer:
@@ -68,6 +74,7 @@ class SnapshotTimer:
             every_s = parse_duration(settings.every)
             due_at = (self._rest.began_at // every_s + 1) * every_s
             self._serve_guests(every_s, settings.keep, with_images=settings.images)
+        self._follow_restores()
         self._remove_expired(settings.keep if settings is not None else None)
         if self._rest.is_possible and not (self._is_dry_run or self._is_put_off or self.problems):
             self._rest.last_until(due_at)
@@ -124,12 +131,59 @@ class SnapshotTimer:
                         present.append(self._create(cluster, guest))
                 expired = disk_snapshots.choose_expired(present, keep, now=host.wall_clock())
                 for snapshot in (snapshot for snapshot in expired if snapshot.id in in_images):
-                    with self._removing(snapshot, guest) as operation:
-                        images.refuse_busy(operation, cluster)
-                        if operation.proceed():
-                            images.remove(in_images[snapshot.id])
-                            SnapshotRecords(host, cluster, document, guest).remove(snapshot.id)
-                    self.removed.append(snapshot)
+                    self._remove_in_images(cluster, document, images, in_images[snapshot.id])
+
+    def _follow_restores(self) -> None:
+        """Have interrupted restores taken back, and remove the states before restores that have had their time."""
+        host = self._host
+        document = cib.query_document(host)
+        needed = set()
+        for guest in kept_stopped.read_stop_notes(document.root):
+            if (undo := kept_stopped.read_undo(document.root, guest)) is not None:
+                needed.add(undo.snapshot)
+                self._is_put_off = True
+                if not self._is_dry_run:
+                    with self._noting_problems():
+                        interrupted_restores.start_abort(host, guest, undo)
+        by_id = _find_volumes(host)
+        present = (stored.snapshot for stored in by_id.values() if stored.snapshot not in self.removed)
+        for snapshot in disk_snapshots.choose_expired_undos(present, needed, now=host.wall_clock()):
+            with self._noting_problems():
+                self._remove_volumes(by_id[snapshot.id])
+        notes = undo_snapshots.read(document.records)
+        cluster = cluster_source.gather_live_snapshot(host) if notes else None
+        for guest, note in notes.items():
+            if cluster is not None and interrupted_restores.find_image_node(cluster, guest, note) == own_name(host):
+                with self._noting_problems():
+                    self._remove_undos_in_images(cluster, document, guest, needed)
+
+    def _remove_undos_in_images(
+        self, cluster: ClusterSnapshot, document: Document, guest: str, needed: set[str]
+    ) -> None:
+        now = self._host.wall_clock()
+        kept = []
+        if cluster.resource(guest) is not None:
+            images = GuestImages(self._host, document, guest)
+            in_images = images.find_snapshots()
+            undos = [stored.snapshot for stored in in_images.values() if stored.snapshot.kind == UNDO]
+            expired = disk_snapshots.choose_expired_undos(undos, needed, now=now)
+            for snapshot in expired:
+                self._remove_in_images(cluster, document, images, in_images[snapshot.id])
+            kept = [snapshot for snapshot in undos if snapshot not in expired]
+        note = undo_snapshots.read(document.records)[guest]
+        # A new note may be that of a snapshot which is being made.
+        if not kept and now - note.at > UNDO_KEPT_S and not self._is_dry_run:
+            self._is_put_off |= not apply_when_quiet(self._host, lambda root: undo_snapshots.remove(root, guest, note))
+
+    def _remove_in_images(
+        self, cluster: ClusterSnapshot, document: Document, images: GuestImages, stored: ImageSnapshot
+    ) -> None:
+        with self._removing(stored.snapshot, images.guest) as operation:
+            images.refuse_busy(operation, cluster)
+            if operation.proceed():
+                images.remove(stored)
+                SnapshotRecords(self._host, cluster, document, images.guest).remove(stored.snapshot.id)
+        self.removed.append(stored.snapshot)
 
     def _removing(self, snapshot: DiskSnapshot, *claimed: str) -> AbstractContextManager[Operation]:
         return operate(

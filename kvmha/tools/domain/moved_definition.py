@@ -81,10 +81,15 @@ def with_own_disks(xml: str) -> str:
     return text.text
 
 
+def read_genid(xml: str) -> str:
+    """Return a definition's fixed generation id; empty if it has none."""
+    return (parse_tree(xml).findtext("genid") or "").strip()
+
+
 def with_genid(xml: str, genid: str) -> str:
     """Return a definition with this generation id, if it has a fixed one; libvirt renews an empty one by itself."""
     text = DomainText(xml)
-    if (parse_tree(xml).findtext("genid") or "").strip():
+    if read_genid(xml):
         text.set_value("genid", genid)
     return text.text
 

@@ -51,11 +51,24 @@ def derive_mac(uuid: str, number: int) -> str:
     return f"{MAC_PREFIX}:{hashlib.sha256(f'{uuid} {number}'.encode()).digest()[:3].hex(':')}"
 
 
+def _is_x86(domain: ElementTree.Element) -> bool:
+    return (find_attribute(domain, "os/type", "arch") or platform.machine()) in ("x86_64", "i686")
+
+
+def with_generation_id(xml: str) -> str:
+    """Return a definition by which a restore can tell the guest that it was set back. That needs a PC with ACPI."""
+    domain = parse_tree(xml)
+    if not _is_x86(domain) or domain.find("features/acpi") is None:
+        return xml
+    text = DomainText(xml)
+    text.set_value("genid", str(uuids.uuid5(uuids.UUID(domain.findtext("uuid", "")), "genid")))
+    return text.text
+
+
 def with_panic_device(xml: str) -> str:
     """Return a definition whose kernel can tell libvirt of a panic. Only a PC has the ISA bus for that device."""
     domain = parse_tree(xml)
-    is_x86 = (find_attribute(domain, "os/type", "arch") or platform.machine()) in ("x86_64", "i686")
-    if not is_x86 or domain.find("devices/panic") is not None:
+    if not _is_x86(domain) or domain.find("devices/panic") is not None:
         return xml
     text = DomainText(xml)
     text.add_device("panic", "<panic model='isa'/>")

@@ -28,6 +28,8 @@ class ImageInfo(Record):
     """Bytes."""
     snapshots: tuple[str, ...]
     bitmaps: tuple[str, ...]
+    allocated: int = 0
+    """Bytes that it takes, with its snapshots; 0 if its storage does not tell."""
 
 
 def can_hold(disk: Disk) -> bool:
@@ -42,7 +44,12 @@ def parse_info(out: str) -> ImageInfo:
     try:
         info = json.loads(out)
         names = tuple(str(snapshot["name"]) for snapshot in info.get("snapshots", ()))
-        return ImageInfo(size=int(info["virtual-size"]), snapshots=names, bitmaps=qemu_img.parse_bitmaps(out))
+        return ImageInfo(
+            size=int(info["virtual-size"]),
+            snapshots=names,
+            bitmaps=qemu_img.parse_bitmaps(out),
+            allocated=int(info.get("actual-size", 0)),
+        )
     except (ValueError, KeyError, TypeError, AttributeError):
         raise CommandError((qemu_img.PROGRAM,), "printed no size of the image") from None
 

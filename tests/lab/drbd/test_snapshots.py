@@ -28,23 +28,27 @@ def test_a_snapshot_is_restored_on_both_sides_and_the_guest_starts_from_it(thin)
     (snapshot,) = listed(thin, "manual")
     assert (snapshot["nodes"], snapshot["disks"]) == (list(thin.nodes), {"vda": SIZE})
     write(thin, "after", 20, 90)
-    assert sha256(thin, other) != before
+    later = sha256(thin, other)
+    assert later != before
 
     assert "no such snapshot: 123" in kvmha(thin, home, "snapshot", "restore", GUEST, "123", ok=(2,)).err
     kvmha(thin, home, "snapshot", "restore", GUEST, ok=(2,))
     assert boot_of(thin) == boot, "nobody has confirmed it"
 
     restore = ("snapshot", "restore", GUEST, "--confirm", GUEST)
-    # The first one dies once it has begun to write.
+    # The first one dies once it has begun to write, and the timer takes it back.
     killed = 'kvmha "$@" > /run/restore.log & until grep -q restoring /run/restore.log; do sleep 0.1; done; kill -9 $!'
     thin.run(home, "sh", "-c", killed, "test", *restore, timeout=600)
-    assert "restore them first" in kvmha(thin, home, "snapshot", "create", GUEST, ok=(2,)).err
-    assert thin.settled()[GUEST] == ()
+    thin.wait("the guest runs again", lambda: boot_of(thin) not in ("", boot), limit=300)
+    assert sha256(thin, home) == sha256(thin, other) == later
+    boot = boot_of(thin)
+    home, other = thin.sides()
     assert "restoring 1 MiB of vda" in kvmha(thin, home, *restore).out
     assert sha256(thin, home) == sha256(thin, other) == before
     assert thin.is_in_step()
     assert thin.wait("the guest answers", lambda: boot_of(thin)) != boot
-    kvmha(thin, home, "snapshot", "remove", GUEST, snapshot["id"])
+    for row in (snapshot, *listed(thin, "undo")):
+        kvmha(thin, home, "snapshot", "remove", GUEST, row["id"])
     assert listed(thin, "manual") == []
 
 

@@ -2,7 +2,18 @@
 
 from __future__ import annotations
 
-from kvmha.policy.disk_snapshots import BACKUP, MANUAL, TIMER, DiskSnapshot, choose_expired, is_due, order_for_removal
+from kvmha.policy.disk_snapshots import (
+    BACKUP,
+    MANUAL,
+    TIMER,
+    UNDO,
+    UNDO_KEPT_S,
+    DiskSnapshot,
+    choose_expired,
+    choose_expired_undos,
+    is_due,
+    order_for_removal,
+)
 
 NOW = 1_800_000_000
 
@@ -34,6 +45,13 @@ def test_one_from_the_future_does_not_push_out_the_new_ones():
 def test_an_incomplete_one_goes_when_nobody_can_be_making_it():
     left = made(3600, MANUAL, is_complete=False)
     assert choose_expired([made(5, is_complete=False), made(9), left], 1, now=NOW) == [left]
+
+
+def test_the_state_before_a_restore_stays_for_its_time_and_while_it_is_needed():
+    old, needed = made(UNDO_KEPT_S + 1, UNDO), made(UNDO_KEPT_S + 2, UNDO)
+    snapshots = [old, needed, made(UNDO_KEPT_S - 1, UNDO), made(-9 * UNDO_KEPT_S, UNDO), made(9 * UNDO_KEPT_S, MANUAL)]
+    assert choose_expired_undos(snapshots, {needed.id}, now=NOW) == [old]
+    assert choose_expired(snapshots, 0, now=NOW) == []
 
 
 def test_those_of_people_are_the_last_to_make_room():

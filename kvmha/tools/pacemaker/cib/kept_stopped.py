@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError
+from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker.cib import editor
 
@@ -30,13 +31,30 @@ LAST_BACKUP = "kvmha-last-backup"
 SNAPSHOT = "kvmha-restored-snapshot"
 """The meta attribute with the arguments that continue an interrupted kvmha snapshot restore: its id, and an option."""
 
+UNDO = "kvmha-undo"
+"""The meta attribute with an ``Undo``, as words."""
 
-def stop_resources(root: Element, names: Iterable[str], *, note: str = REMOVAL, snapshot: str = "") -> None:
+
+class Undo(Record):
+    """How a restore that has not ended is taken back."""
+
+    snapshot: str = ""
+    """The id of the one with the old state; empty while nothing is written."""
+    at: int = 0
+    nodes: tuple[str, ...] = ()
+    """Those that can restore it, in the order in which they are to."""
+
+
+def stop_resources(
+    root: Element, names: Iterable[str], *, note: str = REMOVAL, snapshot: str = "", undo: Undo | None = None
+) -> None:
     """Stop resources, by a block of their own that ``cancel_stop`` removes; ``note`` is kept there, and says why."""
     for name in names:
         element = editor.find_element(root, name)
         if element is not None and not is_kept_stopped(root, name):
             values = {"target-role": "Stopped", LEAVING: note, **({SNAPSHOT: snapshot} if snapshot else {})}
+            if undo is not None:
+                values[UNDO] = " ".join((str(undo.at), undo.snapshot, *undo.nodes)).strip()
             editor.add_block(root, element, "meta_attributes", f"{name}-{LEAVING}", "INFINITY", values)
 
 
@@ -55,6 +73,20 @@ def read_snapshot(root: Element, name: str) -> str:
     """Return the ``snapshot`` that ``stop_resources`` was given."""
     pair = editor.find_element(root, f"{name}-{LEAVING}-{SNAPSHOT}")
     return "" if pair is None else str(pair.get("value"))
+
+
+def read_undo(root: Element, name: str) -> Undo | None:
+    """Return the ``undo`` that ``stop_resources`` was given."""
+    pair = editor.find_element(root, f"{name}-{LEAVING}-{UNDO}")
+    words = [] if pair is None else pair.get("value", "").split()
+    if not words or not words[0].isdigit():
+        return None
+    return Undo(at=int(words[0]), snapshot="".join(words[1:2]), nodes=tuple(words[2:]))
+
+
+def find_way_back(root: Element, name: str) -> Undo | None:
+    """Return the ``undo`` with which a restore of a guest begins; None if its old state is lost already."""
+    return Undo() if read_stop_note(root, name) in ("", REMOVAL, LOGIN) else read_undo(root, name)
 
 
 def read_stop_notes(root: Element) -> dict[str, str]:
