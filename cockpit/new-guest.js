@@ -85,6 +85,7 @@ const MORE = [
     {name: "tpm", label: "TPM", choices: [["", "With UEFI"], ["true", "Yes"], ["false", "No"]]},
     {name: "user-data", label: "cloud-init file", hint: "On this node", isShown: values => !isInstaller(values)},
     STOPPED,
+    {name: "override", label: "Continue despite the objections below, such as no KVM", type: "checkbox"},
 ];
 
 /** @param {Status} status @param {string} [image] @returns {Action} */
@@ -114,7 +115,7 @@ export const createGuest = (status, image = "") => ({
         ...pairs(values, "drivers", "memory", "vcpu", "disk", "pool", "network", "vlan"),
         ...loginWords(values),
         ...pairs(values, "os", "firmware", "tpm", "user-data"),
-        ...switches(values, "stopped"), ...isInstaller(values) ? ["--no-wait"] : [],
+        ...switches(values, "stopped", "override"), ...isInstaller(values) ? ["--no-wait"] : [],
     ],
     input: loginInput,
     makesGuest: values => values.name,

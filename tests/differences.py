@@ -20,6 +20,7 @@ ALL_LABS = {
     "pcsd has a lower priority": "the nodes share processors, and its start would delay the guests of the others",
     "kvmha lab up runs the rendered scripts": "it needs no ssh; the tests of getting started type kvmha cluster setup",
     "the window of backups is closed in tests of snapshots and sites": "they compare data with backups of their own",
+    "guest create and import have --override": "most labs have no KVM; the simulation types them without it",
     "a test may stop one timer (StoryLab.without_timer)": "it does that timer's work itself, at a moment of its choice",
 }
 

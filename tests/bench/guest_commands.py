@@ -35,7 +35,7 @@ DESCRIPTION = "/etc/kvmha/cluster.yaml"
 # The guest is a boot sector: it does not hear its power button, and has no first boot, whose time would be its own.
 FIELDS = f"memory=64 vcpu=1 disk=16M network=none image={FILES}/boot.raw options.force_stop=true"
 COMMANDS = {
-    "guest create": f"guest create new1 {FIELDS} --stopped",
+    "guest create": f"guest create new1 {FIELDS} --stopped --override",
     "guest clone": "guest clone new1 new2 --keep-identity --stopped",
     "disk add": "disk add new1 16M",
     "guest start": "guest start new1",

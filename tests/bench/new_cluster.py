@@ -57,7 +57,7 @@ WITH_KVMHA = (
     f"for n in {NODES}; do scp -qr files $n:/tmp/ && ssh $n 'cd /tmp/files && sh node.sh && sh libvirt/setup.sh'; done",
     f"HACLUSTER_PASSWORD={HACLUSTER_PASSWORD} kvmha cluster apply cluster.yaml",
     f"kvmha guest create web1 memory=512 vcpu=1 disk={DISK} network=br0 image={IMAGE} user-data=user.yaml "
-    "network-config=net.yaml",
+    "network-config=net.yaml --override",
 )
 
 WITH_PCS = (

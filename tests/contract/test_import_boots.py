@@ -116,7 +116,8 @@ def test_the_disk_that_the_import_names_is_booted(node, case):  # noqa: F811
     folder = node.folder / name
     folder.mkdir()
     write(folder)
-    done = node.kvmha(("guest", "import", str(folder), f"name={name}", "network=br0", "--as-is", "--json"))
+    options = ("--as-is", "--override", "--json")
+    done = node.kvmha(("guest", "import", str(folder), f"name={name}", "network=br0", *options))
     assert done.rc == 0, done.err
     try:
         told = json.loads(done.out)
@@ -134,7 +135,7 @@ def test_a_guest_that_virt_v2v_turns_down_boots_as_it_is(node, monkeypatch):  # 
     monkeypatch.setattr(virt_v2v, "find_program", lambda _host: "sh")
     refusal = "echo 'virt-v2v is unable to convert this guest type (linux/unknown)'; exit 1"
     monkeypatch.setattr(virt_v2v, "convert_argv", lambda *_: ("sh", "-c", refusal))
-    done = node.kvmha(("guest", "import", f"{node.folder}/unknown", "name=unknown"))
+    done = node.kvmha(("guest", "import", f"{node.folder}/unknown", "name=unknown", "--override"))
     try:
         assert (done.rc, "not converted after all" in done.out) == (0, True), done.out + done.err
         assert boot(node, "unknown") == "scsi0:0"

@@ -59,7 +59,7 @@ def test_disks_of_a_running_guest_come_grow_move_and_go(vm7, images, monkeypatch
     monkeypatch.setattr(create, "_refuse_missing_programs", lambda *_args: None)
     monkeypatch.setattr(create, "_make_machine", lambda *_args, **_more: machine)
     fields = f"memory=128 vcpu=1 disk=16M pool=ceph network=none image={FOLDER}/cloud.qcow2"
-    vm7.kvmha(f"guest create db1 --stopped {fields}")
+    vm7.kvmha(f"guest create db1 --stopped --override {fields}")
     vm7.sh("qemu-img compare cloud.qcow2 rbd:vms/db1-vda:id=kvmha")
 
     (ceph,) = (pool for pool in json.loads(vm7.node.kvmha(("pool", "list", "--json")).out) if pool["name"] == "ceph")

@@ -230,8 +230,12 @@ def test_5_a_guest_is_created_from_an_image_cloned_and_removed(cluster, page):
     page.click("New guest")
     page.fill(name="new1", source="image=", path=f"{FOLDER}/base.qcow2", **SMALL, user="admin", password="example")
     page.fill(network="br0", address="192.0.2.7/24", gateway="192.0.2.1")
+    page.find("summary", "More").click()
+    page.fill(override=True)
     assert "example" not in page.find(".answer", "Dry run").text + page.text(".command")
-    assert page.text(".command").endswith("user=admin address=192.0.2.7/24 gateway=192.0.2.1 password-file=-")
+    assert page.text(".command").endswith(
+        "user=admin address=192.0.2.7/24 gateway=192.0.2.1 password-file=- --override"
+    )
     page.keep_screenshots("new-guest-login")
     page.click("Cancel")
 
@@ -240,8 +244,8 @@ def test_5_a_guest_is_created_from_an_image_cloned_and_removed(cluster, page):
     page.act(f"kvmha image add {FOLDER}/base.qcow2", "added", url=f"{FOLDER}/base.qcow2")
     page.click("New guest from base.qcow2")
     page.find("summary", "More").click()
-    command = "kvmha guest create new1 image=base.qcow2 memory=64 vcpu=1 disk=64M network=none --stopped"
-    page.act(command, name="new1", **SMALL, network="none", stopped=True)
+    command = "kvmha guest create new1 image=base.qcow2 memory=64 vcpu=1 disk=64M network=none --stopped --override"
+    page.act(command, name="new1", **SMALL, network="none", stopped=True, override=True)
     choose(page, "base.qcow2", "Remove")
     page.act("kvmha image remove base.qcow2")
     page.find(card("Images"), "No images yet")

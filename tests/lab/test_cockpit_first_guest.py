@@ -98,9 +98,12 @@ def install(page, iso):
     page.act(f"kvmha image add - --name {ISO} --size {iso.stat().st_size}", "on n1, n2, n3", file=str(iso))
     page.click(f"New guest from {ISO}")
     page.fill(name="new1", memory="256", vcpu="1", disk="64M", pool="nas", network="br0")
+    page.find("summary", "More").click()
+    page.fill(override=True)
     page.find(".answer .notice")
     page.keep_screenshots("new-guest")
-    page.start(f"kvmha guest create new1 iso={ISO} memory=256 vcpu=1 disk=64M pool=nas network=br0 --no-wait")
+    fields = f"iso={ISO} memory=256 vcpu=1 disk=64M pool=nas network=br0"
+    page.start(f"kvmha guest create new1 {fields} --override --no-wait")
     assert page.find("[role=log] + div .notice", limit=600).text == "Done", page.text("dialog")
     page.click("Open new1")
     page.find(card("CD and boot"), ISO)

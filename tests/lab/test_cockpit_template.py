@@ -44,7 +44,7 @@ def make_template(page, key):
     page.fill(name="new1", source="image=", path=f"{FOLDER}/cloud.raw", memory="512", vcpu="1", disk="3G")
     page.fill(network="br0", user="admin", ssh_key=key, address="10.77.0.60/24")
     page.find("summary", "More").click()
-    page.fill(stopped=True)
+    page.fill(stopped=True, override=True)
     page.start(page.find(".command").text)
     page.find("[role=log]", "first boot; watch it", limit=BOOT_LIMIT_S)
     page.click("Show console")

@@ -84,7 +84,7 @@ def test_a_remark_reaches_people_with_pacemaker_3(cluster):
 def test_a_new_and_an_imported_guest_with_four_cores_are_drained_live(cluster, pool, old_host):  # noqa: F811
     (pool / "image.raw").write_bytes(BOOT_SECTOR)
     fields = ("memory=128", "vcpu=4", "network=br0", "disk=16M", f"image={FOLDER}/image.raw", "prefers=n2", QUICK)
-    kvmha(cluster, "n1", "guest", "create", "new2", *fields)
+    kvmha(cluster, "n1", "guest", "create", "new2", *fields, "--override")
     raw = write_raw(old_host / "raw", 16 << 20, {0: BOOT_SECTOR})
     qemu_img("convert", "-f", "raw", "-O", "qcow2", raw, old_host / "vm-101-disk-0.qcow2")
     configure(cluster, CONF.replace("cores: 1", "cores: 4"))

@@ -92,7 +92,7 @@ def log(request):
 
 
 def read_section(checkout, page, *titles):
-    text = (checkout / f"docs/{page}.md").read_text()
+    text = typed_page.without_kvm((checkout / f"docs/{page}.md").read_text())
     return "\n".join(typed_page.section(text, title) for title in titles)
 
 

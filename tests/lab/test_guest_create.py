@@ -172,7 +172,7 @@ def test_a_guest_gets_the_firmware_that_was_asked_for(cluster, node, fields, loa
 
 
 def in_pool(name, *more):
-    return ("guest", "create", name, "memory=128", "MiB", "vcpu=1", "network=br0", QUICK, *more)
+    return ("guest", "create", name, "memory=128", "MiB", "vcpu=1", "network=br0", QUICK, "--override", *more)
 
 
 def read_info(cluster, node):

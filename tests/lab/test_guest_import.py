@@ -27,7 +27,8 @@ OLD = "n3"
 IMAGES = "/var/lib/vz/images/101"
 GIB = 1 << 30
 
-FROM_PROXMOX = ("guest", "import", f"ssh://root@{OLD}/101", "network=vmbr0:br0", QUICK)
+NOT_OVERRIDDEN = ("guest", "import", f"ssh://root@{OLD}/101", "network=vmbr0:br0", QUICK)
+FROM_PROXMOX = (*NOT_OVERRIDDEN, "--override")
 
 KILLED = """\
 import os, signal, sys
@@ -118,7 +119,7 @@ def test_a_source_that_has_changed_is_copied_again_from_esxi(cluster, pool, old_
     raw = write_raw(old_host / "raw", 2 * GIB, {0: BOOT_SECTOR, 1 << 20: b"old", 2 * GIB - 4: b"last"})
     to_vmdk(raw, old_host / "new1.vmdk", "monolithicFlat")
     (old_host / "new1.vmx").write_text(VMX)
-    command = ("guest", "import", f"ssh://root@{OLD}{IMAGES}/new1.vmx", "network=br0", QUICK, "--as-is")
+    command = ("guest", "import", f"ssh://root@{OLD}{IMAGES}/new1.vmx", "network=br0", QUICK, "--as-is", "--override")
     run_killed(cluster, command)
     write_raw(old_host / "raw", 2 * GIB, {0: BOOT_SECTOR, 2 * GIB - 4: b"last"})
     to_vmdk(raw, old_host / "new1.vmdk", "monolithicFlat")
@@ -140,7 +141,7 @@ def test_what_is_refused_leaves_nothing(cluster, pool, old_host):  # noqa: F811
         (CONF.replace("new1", "web1"), "web1: the cluster has it already"),
     ):
         configure(cluster, conf)
-        assert message in kvmha(cluster, "n1", *FROM_PROXMOX, code=2).err
+        assert message in kvmha(cluster, "n1", *NOT_OVERRIDDEN, code=2).err
     assert cluster.run("n1", "cibadmin", "--query", "--scope", "configuration").out == before
     assert not list(pool.glob("new1*"))
 
@@ -171,7 +172,7 @@ def from_ova(cluster, folder):
     with tempfile.NamedTemporaryFile() as file:
         disk = to_vmdk(installed_debian.ensure_debian(cluster.host), Path(file.name), "monolithicSparse").read_bytes()
     write_ova(folder / "new1.ova", {"new1.ovf": OVF.encode(), "new1.vmdk": disk})
-    return ("guest", "import", f"{FOLDER}/new1.ova", "network=VM Network:br0", QUICK, "--as-is")
+    return ("guest", "import", f"{FOLDER}/new1.ova", "network=VM Network:br0", QUICK, "--as-is", "--override")
 
 
 @pytest.mark.slow

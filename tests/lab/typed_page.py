@@ -89,3 +89,8 @@ def type_in(lab, text, log, every=("n1", "n2"), given="", env=()):
             elif expected and (line := difference(expected, done.out)):
                 wrong.append(f"{node}# {command}: expected {line!r}")
     return wrong
+
+
+def without_kvm(text):
+    """Return a page for hosts that may have no KVM."""
+    return re.sub(r"(?m)^ +n\d# kvmha guest create .*", r"\g<0> --override", text)

@@ -10,6 +10,8 @@ import pytest
 from kvmha.features.guests import installer
 from kvmha.tools.domain import hyperv, sizes
 from kvmha.tools.libvirt.capabilities import Capabilities, Offer
+from tests.sim import clusters
+from tests.sim.refusals import assert_refused
 from tests.sim.tools import virsh
 from tests.sim.verbs.guests import IMAGE, IMPORT, NEW, find_defined, to_import, with_files
 
@@ -25,15 +27,18 @@ def find_named(world, rule):
     return [(each["subjects"], each["chain"]) for each in findings if each["rule"] == rule]
 
 
-def test_an_emulated_guest_is_named_when_it_is_made_and_by_the_check(monkeypatch):
+def test_an_emulated_guest_is_refused_when_it_is_made_and_named_by_the_check(monkeypatch):
     world = with_files()
     line = f"guest create new1 {NEW} disk=16M pool=one image={IMAGE}"
     assert "emulated" not in world.kvmha("n1", f"{line} --dry-run", rc=0).err
     assert find_named(world, "no-kvm") == find_named(world, "emulated-guest") == []
     world.nodes["n1"].files.remove("/dev/kvm")
     monkeypatch.setattr(virsh, "MACHINE", virsh.MACHINE.replace('"kvm"', '"qemu"'))
+    for command in (line, line.replace("disk=16M pool=one", f"disk={clusters.SHARED}/own.qcow2")):
+        assert_refused(world, command, "new1: would be emulated, and many times slower on every node, as n1 has no KVM")
+    line += " --override"
     for command in (f"{line} --dry-run", f"{line} --stopped", "guest clone new1 new2 --keep-identity --dry-run"):
-        (warning,) = (each for each in world.kvmha("n1", command, rc=0).err.splitlines() if "emulated" in each)
+        (warning,) = (each for each in world.kvmha("n1", command, rc=0).err.splitlines() if "is emulated" in each)
         assert (": is emulated: " in warning, "(this host has no /dev/kvm: " in warning) == (True, True)
     assert "emulated" not in world.kvmha("n1", "guest set new1 priority=3", rc=0).err
     assert find_named(world, "no-kvm") == [(["n1"], "there is no /dev/kvm")]

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 
+from kvmha.features.imports import node_fit, sources
 from tests.boot_disks import FREEBSD_BOOT, MIB, bios_code, gpt, mbr
 from tests.sim import clusters
 from tests.sim.moments import held
+from tests.sim.refusals import assert_refused
 from tests.sim.tools import images, qemu
 from tests.sim.verbs.guests import IMPORT, SOURCE, find_defined, to_import
 
@@ -74,3 +76,17 @@ def test_a_copy_is_not_continued_as_that_of_another_disk():
     world.kvmha("n1", f"{FROM_VMWARE} --as-is boot=ide0:0", rc=0)
     disks = qemu.read_disks(world.nodes["n1"], find_defined(world, "old1").xml)
     assert disks == {"sda": {0: heads["ide"]}, "sdb": {0: heads["scsi"]}}
+
+
+def test_what_speaks_against_the_source_needs_override(monkeypatch):
+    world = to_import()
+    monkeypatch.setattr(sources.Source, "objections", ("guest 101: starts at the next boot",))
+    assert_refused(world, IMPORT, "guest 101: starts at the next boot")
+    world.kvmha("n1", f"{IMPORT} --override", rc=0)
+
+
+def test_so_does_an_import_without_kvm(monkeypatch):
+    world = to_import()
+    monkeypatch.setattr(node_fit, "with_machine_type", lambda _host, machine: (machine, "qemu"))
+    assert_refused(world, IMPORT, "would be emulated")
+    world.kvmha("n1", f"{IMPORT} --override", rc=0)

@@ -71,7 +71,7 @@ class Devices:
             (folder / f"drive-scsi{number}.img").write_bytes(data)
             conf += f"scsi{number}: local:vm-101-disk-{number},size={len(data) // MIB}M\n"
         (folder / "qemu-server.conf").write_text(conf)
-        fields = (f"name={other.name}", "options.force_stop=true", *self.place.fields(self.animal))
+        fields = (f"name={other.name}", "options.force_stop=true", *self.place.fields(self.animal), "--override")
         self.kvmha("guest", "import", f"{FOLDER}/dump", *fields, *["boot=scsi0"] * bool(self.animal.own_bytes))
         # It is emulated like the others: a KVM may be there, and run no firmware.
         (folder / "emulated.xml").write_text(re.sub(r"""type=['"]kvm['"]""", 'type="qemu"', other.show(), count=1))

@@ -44,7 +44,7 @@ def make_iso(node, name, ending=installer_iso.RESTART, volume="installer"):
 
 def create(node, name, words, network="br0"):
     fields = f"memory=128M vcpu=1 disk={FOLDER}/{name}.raw size=8M network={network} {shlex.join(keeper.FIELDS)}"
-    return kvmha(node, f"guest create {name} {fields} {words} --timeout 10")
+    return kvmha(node, f"guest create {name} {fields} {words} --timeout 10 --override")
 
 
 def list_media(xml):

@@ -19,6 +19,7 @@ from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import CLUSTER, describe_cpu, describe_lacks, find_chipset
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
+from kvmha.tools.domain.accelerator import is_emulated
 from kvmha.tools.domain.processor import set_cpu, set_machine
 
 if TYPE_CHECKING:
@@ -31,6 +32,14 @@ if TYPE_CHECKING:
 FIELDS = ("cpu", "machine")
 
 OF_NEW_GUEST = dict.fromkeys(FIELDS, CLUSTER)
+
+
+def list_kvm_objections(store: GuestStore, name: str, xml: str) -> list[str]:
+    """Return what speaks against a definition that this node has made without KVM."""
+    if not is_emulated(xml):
+        return []
+    problem = f"would be emulated, and many times slower on every node, as {store.host.name()} has no KVM"
+    return [f"{name}: {problem} (switch on VT-x or AMD-V in its firmware, or use another node)"]
 
 
 def refuse_bad_values(name: str, values: Mapping[str, str]) -> None:

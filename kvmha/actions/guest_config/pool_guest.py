@@ -228,7 +228,7 @@ class PoolGuest:
         elements = {disk.target: self.pools.storage(disk.pool).make_element(disk) for disk in self.disks}
         return new_machine.with_storage(new_machine.with_identity(machine, self._uuid(self.disks[0])), elements)
 
-    def check(self, machine: str) -> GuestChange:
+    def check(self, machine: str, objections: Iterable[str] = ()) -> GuestChange:
         """Make the checks of an addition, with the nodes of the pools in the place of disks. Raises UserError."""
         xml = self._without_disks(self.define(machine))
         planned = self._plan_addition(xml, self._fields)
@@ -245,7 +245,7 @@ class PoolGuest:
         if nodes != allowed:
             others = [field for field in self._fields if guest_fields.assigned_places([field]) != [("nodes",)]]
             planned = self._plan_addition(xml, (*others, f"nodes={','.join(nodes)}"))
-        self.store.check(planned)
+        self.store.check(planned, objections=objections)
         self._admitted = (xml, self._fields, self.store.describe_load())
         for disk in self.pools.find_unfinished(self.name, self._work):
             for user in conflicts.find_users(self.host, self.store.live.text, disk.source):

@@ -45,7 +45,11 @@ def add_verbs(verbs: Any) -> None:
     parser.add_argument("origin", metavar="GUEST")
     parser.add_argument("guest", metavar="NAME")
     parser.add_argument("fields", metavar="field=value", nargs="*")
-    parser.add_argument("--keep-identity", action="store_true", help="let the copy run with its origin's keys and machine-id; change nothing on its disks")
+    parser.add_argument(
+        "--keep-identity",
+        action="store_true",
+        help="let the copy run with its origin's keys and machine-id; change nothing on its disks",
+    )
     _add_options(parser, "clone", timeout_min=15)
     _add_import(verbs)
 
@@ -74,9 +78,7 @@ def _add_import(verbs: Any) -> None:
     parser.add_argument(
         "--timeout", type=minutes, default=5, metavar="MINUTES", help="how long --try waits for an answer (default: 5)"
     )
-    add_override(
-        parser, "continue despite objections, such as snapshots on Proxmox or too little capacity after a node's loss"
-    )
+    add_override(parser, "continue despite objections, such as snapshots on Proxmox, no KVM, or too little capacity")
     add_change_options(parser)
     parser.set_defaults(handler=run_late("guest_import.run"))
 

@@ -145,7 +145,8 @@ class _Creation:
         disk = new_disk.find_disk(host, new, described, store.status, store.live.text, is_overwritten=is_overwritten)
         machine = _make_fitting_machine(store, new, disk.source, disk.path, disk.image_format, is_file=disk.is_file)
         planned = self._plan_addition(machine)
-        store.check(planned, future_files=() if disk.is_there else (disk.path,))
+        objections = guest_processor.list_kvm_objections(store, new.name, machine)
+        store.check(planned, objections=objections, future_files=() if disk.is_there else (disk.path,))
         self._plan_boot(planned)
         if not operation.proceed(by_transaction=True):
             store.report_definition(planned)
@@ -201,7 +202,7 @@ class _Creation:
         machine = _make_fitting_machine(store, new, image, virt_install.STAND_IN, "raw", is_file=True)
         (target,) = parse_hard_disks(machine)
         guest.plan([DiskOrder(target=target, size=new.pool_size, pool=new.pool, needed=needed)])
-        planned = guest.check(machine)
+        planned = guest.check(machine, guest_processor.list_kvm_objections(store, new.name, machine))
         if not guest.is_filled:
             self._plan_boot(planned)
         if not self._operation.proceed():

@@ -186,7 +186,8 @@ class _Import:
         self._report_boot()
         disks = {drive.target: source.disks[drive.key] for drive in self._machine.disks}
         guest.plan_copies(disks, self._stamp_copies(), self._pool, converts=self._converts)
-        self._planned = planned = guest.check(self._xml)
+        objections = (*source.objections, *guest_processor.list_kvm_objections(guest.store, self._name, self._xml))
+        self._planned = planned = guest.check(self._xml, objections)
         if self._order.is_tried:
             copy = trial_boot.plan_copy(guest, planned, self._xml, self._files)
             copy_group.refuse_no_room(self._host, [copy])

@@ -15,7 +15,7 @@ from kvmha.actions.images.examination import HEAD, about
 from kvmha.features.imports import source_disks, source_files
 from kvmha.features.imports.source_disks import SourceDisk
 from kvmha.features.imports.source_files import Archive, LocalFolder, OtherHost, RemoteFolder
-from kvmha.policy.foreign_machine import SourceError, with_targets
+from kvmha.policy.foreign_machine import SourceError, parse_boolean, with_targets
 from kvmha.policy.formats import format_bytes
 from kvmha.tools.proxmox import commands, conf_file, guest_conf
 from kvmha.tools.vmware import ovf, vmx
@@ -41,6 +41,9 @@ class Source:
     """A guest that is off. Methods raise SourceError, OSError and CommandError."""
 
     kind = VMWARE
+
+    objections: tuple[str, ...] = ()
+    """What speaks against its import, and can be overridden."""
 
     def __init__(self, host: Host, content: bytes, machine: Machine) -> None:
         self.host = host
@@ -137,6 +140,9 @@ class _ProxmoxSource(Source):
             raise
         content = other.read_head(commands.conf_path(number), source_files.MOST_TEXT)
         super().__init__(host, content, guest_conf.parse(content, f"vm{number}"))
+        if parse_boolean("onboot", conf_file.ConfFile(content).take("onboot", "0")):
+            problem = f"starts at the next boot of {other.name}, and would run beside its copy"
+            self.objections = (f"guest {number}: {problem} (run qm set {number} --onboot 0 there)",)
 
     def _is_container(self) -> bool:
         with contextlib.suppress(SourceError):

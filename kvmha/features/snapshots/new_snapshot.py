@@ -12,7 +12,7 @@ from kvmha.actions.admission.author import list_author_variables
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
-from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent
+from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent, may_freeze
 from kvmha.actions.guest_data.snapshot_create import NewSnapshot, SnapshotMaker
 from kvmha.actions.pools import held_disks
 from kvmha.features.snapshots import snapshot_images, snapshot_records
@@ -204,9 +204,7 @@ def run_on_node(host: Host, node: str, words: Sequence[str]) -> int:
 
 
 def _may_freeze(host: Host, guest: str) -> bool:
-    description = cluster_records.read_description(host)
-    guests = description.guests if description is not None else ()
-    return all(own.backup.freeze for own in guests if own.name == guest and own.backup is not None)
+    return may_freeze(cluster_records.read_description(host), guest)
 
 
 def log_snapshot(host: Host, guest: str, text: str) -> None:

@@ -62,7 +62,7 @@ def bare_hosts(request):
 
 def read_page(checkout):
     """Return the page, with the lab's devices and sizes."""
-    text = (checkout / "docs/getting-started.md").read_text()
+    text = typed_page.without_kvm((checkout / "docs/getting-started.md").read_text())
     text = re.sub(r"/dev/disk/by-id/[\w-]+", "/dev/ubdb", text)
     # The lab's image has no placeholder.
     text = re.sub(r"    remove the cluster of one host.*\n", "", text)

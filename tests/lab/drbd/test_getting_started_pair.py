@@ -52,7 +52,8 @@ def started(bare, page, type_text):
     type_text(typed_page.section(page, "3. Prepare the hosts"))
     type_text(typed_page.section(page, "4. Set up the cluster"))
     type_text(typed_page.section(page, "5. Create a guest"))
-    type_text("    n2# kvmha guest create web2 memory=64M vcpu=1 disk=64M network=br0 image=debian-12.raw prefers=n2")
+    fields = "memory=64M vcpu=1 disk=64M network=br0 image=debian-12.raw prefers=n2"
+    type_text(f"    n2# kvmha guest create web2 {fields} --override")
     return Pair(bare, bare.host)
 
 

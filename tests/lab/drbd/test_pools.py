@@ -65,7 +65,7 @@ def create(pair, node, name, size):
     """Return the arguments for a guest that stands still in its first sector."""
     pair.run(node, "python3", "-c", f"open('/var/tmp/halt.raw', 'wb').write({HALT!r}.ljust({MIB}, bytes(1)))")
     fields = ("memory=32M", "vcpu=1", f"disk={size}", "network=none", "image=/var/tmp/halt.raw", "shutdown_time=1")
-    return ("guest", "create", name, *fields)
+    return ("guest", "create", name, *fields, "--override")
 
 
 @pytest.mark.slow(rare="a replicated disk that goes back to a snapshot of before it grew")

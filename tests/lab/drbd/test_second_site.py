@@ -74,7 +74,8 @@ def set_up(sites):
         "-c",
         f"open('/var/tmp/rec.raw', 'wb').write(bytes.fromhex('{image}').ljust(1 << 20, bytes(1)))",
     )
-    sites.kvmha("guest", "create", GUEST, "memory=32M", "vcpu=1", "disk=64M", "network=none", "image=/var/tmp/rec.raw")
+    fields = ("memory=32M", "vcpu=1", "disk=64M", "network=none", "image=/var/tmp/rec.raw")
+    sites.kvmha("guest", "create", GUEST, *fields, "--override")
     sites.kvmha("backup", "run", GUEST)
     sites.line.let_read("a", "n1", REPOSITORY)
     sites.at_standby("site", "pull")

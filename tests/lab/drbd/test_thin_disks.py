@@ -146,7 +146,7 @@ def test_a_replica_that_is_made_later_and_a_move_cost_only_the_data(uml_lab):
         here, away = pair.nodes
         pair.run(here, "python3", "-c", WRITE_IMAGE)
         pool_pair.kvmha(pair, here, "drain", away)
-        pool_pair.kvmha(pair, here, "guest", "create", "thin", *fields)
+        pool_pair.kvmha(pair, here, "guest", "create", "thin", *fields, "--override")
         pool_pair.kvmha(pair, here, "undrain", away)
         pair.wait("the timer has made the replica", lambda: pair.is_in_step("thin-vda"))
         minor = pool_pair.list_disks(pair)["thin-vda"].minor

@@ -51,8 +51,8 @@ def test_one_host_is_enough_for_a_week(guests_pair, nfs_pair):
     with root_logins(pair.lab, pair.members), pair.lab.without_timer("kvmha-watch.timer"):
         make_pools(pair)
         pair.run(old, "python3", "-c", WRITE_IMAGE)
-        kvmha(pair, old, "guest", "create", "base", *FIELDS, "--stopped")
-        kvmha(pair, old, "guest", "create", "old", *FIELDS, "pool=other", "--stopped")
+        kvmha(pair, old, "guest", "create", "base", *FIELDS, "--stopped", "--override")
+        kvmha(pair, old, "guest", "create", "old", *FIELDS, "pool=other", "--stopped", "--override")
         pair.wait("the guest answers", lambda: boot_of(pair, GUEST))
 
         pair.lab.power(new, "dead")
@@ -99,7 +99,7 @@ def _do_daily_verbs(pair, node):
     pair.run(node, "crm_resource", "--restart", "--resource", "drbd-base-vda-clone", timeout=600)
     pair.settled(node)
     kvmha(pair, node, "guest", "clone", "base", "copy", "--stopped", "--keep-identity")
-    kvmha(pair, node, "guest", "create", "new", *FIELDS)
+    kvmha(pair, node, "guest", "create", "new", *FIELDS, "--override")
     kvmha(pair, node, "disk", "grow", "old", "vda", "24M")
     assert list_disks(pair, node)["old-vda"].size == 24 * MIB
     listed = kvmha(pair, node, "pool", "list", "--json", ok=(1,)).out

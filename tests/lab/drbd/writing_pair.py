@@ -177,7 +177,7 @@ def set_up_cluster(pair, page):
 def create_guest(pair, name, node, fields, used_mib=0):
     counting_image.write_image(pair.lab, node, has_first_boot=False, used_mib=used_mib)
     common = "vcpu=1 disk=16M network=br0 image=debian-12.raw"
-    pair.type(node, f"kvmha guest create {name} {common} prefers={node} {fields}")
+    pair.type(node, f"kvmha guest create {name} {common} prefers={node} {fields} --override")
 
 
 @contextlib.contextmanager

@@ -34,6 +34,16 @@ def test_a_guest_of_proxmox_must_be_off(status, monkeypatch):
         source.query_stamp()
 
 
+@pytest.mark.parametrize(("line", "count"), [("", 0), ("onboot: 0", 0), ("onboot: 1", 1), ("[old]\nonboot: 1", 0)])
+def test_a_guest_that_proxmox_starts_at_boot_has_an_objection(line, count, monkeypatch):
+    host = FakeHost()
+    monkeypatch.setattr(source_files.OtherHost, "read_head", lambda *_: f"{CONF}{line}\n".encode())
+    host.commands[ssh.argv("ssh://pve1", "qm", "status", "101")] = "status: stopped\n"
+    assert ["qm set 101 --onboot 0" in each for each in open_source(host, "ssh://pve1/101").objections] == [
+        True
+    ] * count
+
+
 @pytest.mark.parametrize("lock", ["new1.vmx.lck", "new1-1f2e3d4c.vswp"])
 def test_a_guest_of_vmware_must_be_off(lock, tmp_path):
     (tmp_path / "new1.vmx").write_text(VMX)
