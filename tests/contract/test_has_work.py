@@ -344,6 +344,8 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
         node.put(device, "")
         assert is_started_once()
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='running' reason='booted' pid='1394'>\n")
+    assert is_started_once()
+    node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='running' reason='booted' pid='1394'>\n<job/>\n")
     assert not is_started_once()
     node.put("/run/libvirt/qemu/web1.xml", "<domstatus state='paused' reason='ioerror' pid='1394'>\n")
     assert is_started_once()
@@ -362,3 +364,14 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     assert is_started_once()
     node.answer(**{"corosync-quorumtool": "echo n1"})
     assert is_started_once()
+
+
+@pytest.mark.parametrize(("answer", "count"), [("exit 105", 1), ("""echo '<node_state id="2" crmd="offline"/>'""", 2)])
+def test_the_watch_runs_every_five_minutes_only_while_a_node_is_offline(node, answer, count):
+    node.answer(cibadmin=answer)
+    runs = []
+    for now in (3000, 3299, 3300):
+        node.answer(date=f"echo {now}")
+        runs += node.list_started(["watch"])
+        node.put("/run/kvmha/watch.done", (node.folder / "run/kvmha/watch.seen").read_text())
+    assert len(runs) == count

@@ -18,7 +18,7 @@ FUNCTION = re.compile(r"(\w+) *\(\)")
 ASSIGNMENT = re.compile(r"([A-Za-z_]\w*)=")
 PARAMETER = re.compile(r"[A-Za-z_]\w*|[\d@*#?$]")
 MODIFIER = re.compile(r":?[-+]|##?|%%?|(?=})")
-ARITHMETIC = re.compile(r"\((\w+) ([-+*]) (\w+)\)\)")
+ARITHMETIC = re.compile(r"\((\w+) ([-+*/]) (\w+)\)\)")
 
 WORD_ENDS = " \t\n;&|()<>"
 LIST_ENDS = ("then", "elif", "else", "fi", "do", "done", "esac", "}", ")", ";;")

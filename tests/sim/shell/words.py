@@ -93,7 +93,7 @@ def _expand(shell, word, *, splits):
 
 def _calculate(shell, left, sign, right):
     numbers = (int(word if word.isdecimal() else shell.read_parameter(word) or 0) for word in (left, right))
-    return {"+": operator.add, "-": operator.sub, "*": operator.mul}[sign](*numbers)
+    return {"+": operator.add, "-": operator.sub, "*": operator.mul, "/": operator.floordiv}[sign](*numbers)
 
 
 def _trim(value, modifier, pattern):
