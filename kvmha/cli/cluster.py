@@ -10,7 +10,6 @@ from kvmha.cluster.facts import facts_from_files, first_description
 from kvmha.cluster.state.cluster_source import read_text_file
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.policy.secret_names import hide_logins
 from kvmha.remedy import advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
@@ -40,8 +39,7 @@ def show_description(args: argparse.Namespace, host: Host) -> int:
             advise("kvmha cluster apply cluster.yaml", "stores it", blanks=["cluster.yaml"]),
             advise("kvmha cluster describe", "writes a first one"),
         )
-    # An earlier kvmha has stored more of it.
-    text = hide_logins(description_text.hide_secrets(text))
+    text = description_text.hide_for_readers(text)
     print(text, end="" if text.endswith("\n") else "\n")
     return 0
 

@@ -53,3 +53,8 @@ def hide_addresses(text: str) -> str:
 def has_secret_address(value: str) -> bool:
     """Tell whether the value of an option, or a recipient of alerts, has a URL that must not be shown whole."""
     return hide_addresses(value) != value
+
+
+def is_hidden(value: str) -> bool:
+    """Tell whether a value is what is shown in place of a secret, or of a URL with one."""
+    return value == HIDDEN or f"://{HIDDEN}@" in value or ("://" in value and value.endswith(f"/{HIDDEN}"))

@@ -518,7 +518,7 @@ def test_a_silent_gateway_is_named(lan, ip):
 def test_an_address_waits_for_its_service(node):
     params = {"ip": V4, "start_probe": "http://127.0.0.1:8080/health"}
     assert node.says("start", timeout=6000, **params) == (
-        1, "start_probe=http://127.0.0.1:8080/health does not answer: 127.0.0.1:8080: Connection refused",
+        1, "start_probe=http://127.0.0.1:8080/... does not answer: 127.0.0.1:8080: Connection refused",
     )  # fmt: skip
     assert not node.has(V4)
     service = node.start(PYTHON, "-c", SERVICE)

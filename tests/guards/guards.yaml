@@ -1163,6 +1163,21 @@ level-other-node-dies:
 
 # -------------------------------------------------------------------------------------------------------- guests
 
+hidden-probe-is-not-set:
+  harm: what stands for a probe's token replaces it, and the guest's service counts as failed
+  file: actions/guest_config/guest_fields.py
+  text: '    reader.report_hidden()'
+  tests:
+    - sim/test_probe_tokens.py::test_a_hidden_probe_does_not_replace_the_real_one
+
+hidden-address-is-not-applied:
+  harm: what stands for the secret in a URL replaces it
+  file: cluster/description/yaml_reader.py
+  text: '{**self.secrets, **self.addresses}'
+  instead: 'self.secrets'
+  tests:
+    - unit/cluster/description/test_stored_description.py::test_a_repository_whose_login_is_hidden_is_not_applied
+
 guest-shares-disk:
   harm: two guests write to one disk
   file: actions/admission/conflicts.py

@@ -69,11 +69,12 @@ def _read_description(host: Host, document: Document) -> tuple[ClusterDescriptio
     """Return the description that the backups go by, and its text without passwords."""
     described = cluster_source.read_applied_description(document.records)[0]
     if described is not None:
-        return described, stored_description.read_text(document.records) or ""
+        text = stored_description.read_text(document.records)
+        return described, description_text.hide_for_readers(text) if text else ""
     described = cluster_source.read_node_description(host, document.root)[0]
     with contextlib.suppress(OSError):
         if described is not None:
-            return described, description_text.hide_secrets(host.read_user_text(cluster_source.DESCRIPTION))
+            return described, description_text.hide_for_readers(host.read_user_text(cluster_source.DESCRIPTION))
     return described, ""
 
 

@@ -28,7 +28,7 @@ from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes import lock, relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim
-from kvmha.policy.secret_names import hide_logins
+from kvmha.policy.secret_names import hide_addresses, hide_logins
 from kvmha.remedy import about, with_remedy
 
 if TYPE_CHECKING:
@@ -270,7 +270,7 @@ def _make_task(
         id=tasks.choose_id(host, author.node),
         verb=verb,
         guests=tuple(name[:LONGEST_WORD] for name in guests),
-        details=hide_logins(details)[:LONGEST_WORD],
+        details=hide_addresses(details)[:LONGEST_WORD],
         user=tasks.TIMER if is_background else author.name,
         node=author.node,
         pid=os.getpid(),

@@ -64,6 +64,7 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
         for field in GUEST
     )
     values = reader.group(_with_name(document, base.name), fields, "")
+    reader.report_hidden()
     errors = [f"{mistake.place}: {mistake.message}" for mistake in reader.mistakes]
     if not errors:
         for name, *inner in places:

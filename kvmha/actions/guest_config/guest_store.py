@@ -161,7 +161,7 @@ class GuestStore:
         cib.apply_edit(self.host, planned.apply)
         is_kept_whole = planned.previous is None and planned.fields.keys() <= KEPT_FIELDS
         if self.described is not None and planned.fields and not is_kept_whole:
-            entry = description_text.format_guest(planned.name, planned.fields)
+            entry = description_text.format_guest(planned.name, description_text.hide_in_fields(planned.fields))
             entry += "".join(f", without {place}" for place, value in planned.fields.items() if not value)
             self.options.report(f"add this under guests in your cluster.yaml: {entry}")
 

@@ -23,6 +23,7 @@ from kvmha.nodes import lock
 from kvmha.policy import start_checks
 from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.guest import PROOF_UUID, GuestIdentity
+from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.start_checks import MemoryNeed
 from kvmha.policy.units import MIB
 from kvmha.record import Record
@@ -262,7 +263,7 @@ class CopyGroup:
                     state=result.state,
                     seconds=result.at - self._begun,
                     said=result.message,
-                    service=copy.probe if result.is_by_service else "",
+                    service=hide_addresses(copy.probe) if result.is_by_service else "",
                 )
                 if not record.has_passed:
                     self._check()

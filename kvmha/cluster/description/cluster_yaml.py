@@ -21,7 +21,6 @@ from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
 from kvmha.cluster.description.yaml_reader import MOST_VALUES, Mistake, Reader, TooManyValues, build_record
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.policy.secret_names import HIDDEN
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
@@ -253,9 +252,7 @@ def _read_nodes(
         for place, problem in misleading_values.find_errors(values):
             reader.report(place, problem)
     if needs_secrets:
-        for place, node in reader.secrets.items():
-            if node.value == HIDDEN:
-                reader.report(place, f"{HIDDEN} stands for a hidden password (write the real value)")
+        reader.report_hidden()
     if reader.mistakes:
         raise DescriptionError(source, reader.mistakes)
     _fill_in_timing(values)

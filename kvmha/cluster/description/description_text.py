@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import TYPE_CHECKING
 
@@ -10,7 +11,7 @@ import yaml
 from kvmha.cluster.description import yaml_editor
 from kvmha.cluster.description.fields import CLUSTER
 from kvmha.cluster.description.yaml_reader import Reader
-from kvmha.policy.secret_names import HIDDEN, is_secret
+from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_secret
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,14 +20,26 @@ if TYPE_CHECKING:
 COMMENTED_WORD = re.compile(r"\w+://(?=\S*@)|([\w-]+)[\"']?[ \t]*([:=]?)[ \t]*")
 """The beginning of a URL with a login, or a word that may name a secret."""
 
+WEB_ADDRESS = re.compile(r'(?<=")https?://(?:\\.|[^"\\])*|https?://[^\s,}]*')
+"""A web address in YAML's form, without the quotes or the end of a group around it."""
+
 LINE_BREAKS = "\r\n\x85\u2028\u2029"
 
 
-def hide_secrets(text: str) -> str:
-    """Return the text of a valid cluster.yaml with ``...`` in place of its passwords, in comments as well."""
+def hide_for_readers(text: str) -> str:
+    """Return the text of a valid cluster.yaml without its passwords, the logins of URLs and the paths of probes."""
+    return hide_logins(hide_secrets(text, hides_probes=True))
+
+
+def hide_secrets(text: str, *, hides_probes: bool = False) -> str:
+    """Return the text of a valid cluster.yaml with ``...`` in place of its passwords, in comments as well.
+
+    The cluster's own copy keeps the probes whole: backups and other sites ask them.
+    """
     reader = Reader(keeps_all=True, is_applied=True)
     reader.group(yaml.compose(text, Loader=yaml.SafeLoader), CLUSTER, "")
     secrets = {(node.start_mark.index, node.end_mark.index) for node in reader.secrets.values()}
+    probe_ends = {node.end_mark.index for node in reader.probes if hides_probes and has_secret_address(node.value)}
     parts = []
     end = 0
     line = 0
@@ -41,7 +54,12 @@ def hide_secrets(text: str) -> str:
         parts.append(_hide_in_comments(text[end:start], is_hidden=is_hidden or line == secret_line))
         value = text[start:next_end]
         # The end of a block of text includes its last line break.
-        parts.append(HIDDEN + value[len(value.rstrip()) :] if is_hidden else value)
+        rest = value[len(value.rstrip()) :]
+        if is_hidden:
+            value = HIDDEN + rest
+        elif next_end in probe_ends:
+            value = json.dumps(hide_addresses(token.value)) + rest
+        parts.append(value)
         end = next_end
         line = token.end_mark.line
         secret_line = line if is_hidden else secret_line
@@ -82,6 +100,11 @@ def format_guest(name: str, fields: Mapping[str, str]) -> str:
         groups.setdefault(field, []).append(f"{inner}: {value}")
     pairs = (f"{field}: {fields.get(field, '{' + ', '.join(inner) + '}')}" for field, inner in groups.items())
     return f"{{{', '.join((f'name: {name}', *pairs))}}}"
+
+
+def hide_in_fields(fields: Mapping[str, str]) -> dict[str, str]:
+    """Return fields of a guest, in YAML's form, with only the hosts of their web addresses."""
+    return {place: WEB_ADDRESS.sub(lambda url: hide_addresses(url[0]), value) for place, value in fields.items()}
 
 
 def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> str:

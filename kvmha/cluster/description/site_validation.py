@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import parsers
+from kvmha.policy.secret_names import hide_addresses
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -82,4 +83,4 @@ def _common_errors(values: dict[str, Any], own_name: str | None) -> Errors:
             try:
                 parse(value)
             except ValueError:
-                yield f"site.{name}.{key}", f"not valid: {value} (expected {expected})"
+                yield f"site.{name}.{key}", f"not valid: {hide_addresses(value)} (expected {expected})"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import yaml
 
 from kvmha.cluster.description import parsers
-from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_logins, is_secret
+from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_hidden, is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import escaping
 
@@ -38,6 +38,9 @@ OPTION_NAME_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQR
 
 MOST_VALUES = 200_000
 """Most fields and values of a document, with aliases resolved; a guest has about twenty."""
+
+PROBE_FIELDS = ("probe", "services")
+"""The fields with the addresses of guests' services."""
 
 
 class TooManyValues(Exception):
@@ -123,6 +126,10 @@ class Reader:
         self.mistakes: list[Mistake] = []
         self.secrets: dict[str, yaml.ScalarNode] = {}
         """The secret options that were read, by place."""
+        self.addresses: dict[str, yaml.ScalarNode] = {}
+        """The URLs that the cluster needs whole, by place."""
+        self.probes: list[yaml.ScalarNode] = []
+        """Those of them whose path may have a token."""
         self._keeps_all = keeps_all
         self.is_applied = is_applied
         self._lines: dict[str, int] = {}
@@ -137,6 +144,12 @@ class Reader:
             if place.startswith(f"{single_group}[0]"):
                 place = single_group + place[len(single_group) + len("[0]") :]
         self.mistakes.append(Mistake(line=self._line(place), place=place, message=message))
+
+    def report_hidden(self) -> None:
+        """Add a mistake for each value that was copied from where kvmha had hidden it."""
+        for place, node in {**self.secrets, **self.addresses}.items():
+            if is_hidden(node.value):
+                self.report(place, f"{HIDDEN} stands for a hidden password (write the real value)")
 
     def is_given(self, place: str) -> bool:
         """Tell whether the text has an optional field."""
@@ -218,7 +231,9 @@ class Reader:
     def _read_field(self, node: yaml.Node, field: Field, place: str) -> Any:
         """Return one field's value. Raises ValueError if it is not valid as a whole."""
         if field.shape == "value":
-            return self._read_value(node, field)
+            value = self._read_value(node, field)
+            self._note_address(node, field, place)
+            return value
         if field.shape == "flag":
             return _parse_flag(node)
         if field.shape == "fields":
@@ -236,6 +251,11 @@ class Reader:
             return tuple(self.group(item, field.inner, f"{place}[{n}]") for n, item in enumerate(node.value))
         return self._read_values(node, field, place)
 
+    def _note_address(self, node: yaml.ScalarNode, field: Field, place: str) -> None:
+        if "://" in node.value:
+            self.addresses[place] = node
+            self.probes += [node] if field.name in PROBE_FIELDS else []
+
     def _read_value(self, node: yaml.Node, field: Field) -> Any:
         text = _typed_text(node) if field.free else _scalar_text(node)
         if node.tag == BOOL and not field.free:
@@ -243,7 +263,8 @@ class Reader:
         try:
             value = field.parse(text)
         except ValueError:
-            raise ValueError(f'not valid: "{_shorten(hide_logins(text))}"') from None
+            shown = hide_addresses(text) if field.name in PROBE_FIELDS else hide_logins(text)
+            raise ValueError(f'not valid: "{_shorten(shown)}"') from None
         if not (field.free or self._keeps_all) and hide_logins(text) != text:
             raise ValueError(f'has a password: "{_shorten(hide_logins(text))}"')
         if self._is_cut(text):
@@ -298,7 +319,10 @@ class Reader:
                 self.report(inside, f"{escaping.REASON} (expected other text)")
             else:
                 options[name] = value.value
-                if (field.key is None and is_secret(name)) or has_secret_address(value.value) or value.value == HIDDEN:
+                has_secret = has_secret_address(value.value) or value.value == HIDDEN
+                if field.name in PROBE_FIELDS and value.value != HIDDEN:
+                    self._note_address(value, field, inside)
+                elif has_secret or (field.key is None and is_secret(name)):
                     self.secrets[inside] = value
             last = last if is_rest or field.key is not None else name
         return options

@@ -65,7 +65,7 @@ class FirstDescription(Record):
     @property
     def shown_text(self) -> str:
         """The text with ... in place of its passwords."""
-        return description_text.hide_secrets(self.text)
+        return description_text.hide_for_readers(self.text)
 
 
 def describe_cluster(host: Host) -> FirstDescription:

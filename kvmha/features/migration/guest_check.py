@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
 from kvmha.policy import guest_performance
+from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.service_check import is_address, select_probes
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.tools.domain import has_connected_agent
@@ -90,7 +91,7 @@ def check_guest(context: MigrationContext, move: PacemakerMove) -> tuple[CheckRe
 
 def _probe_address(context: MigrationContext, address: str) -> CheckResult:
     error = service_probe.find_error(context.host, address, SCRIPT_TIMEOUT_S)
-    return CheckResult(code="service", is_well=not error, message=f"{address}: {error or 'ok'}")
+    return CheckResult(code="service", is_well=not error, message=f"{hide_addresses(address)}: {error or 'ok'}")
 
 
 def _run_script(context: MigrationContext, script: str) -> CheckResult:

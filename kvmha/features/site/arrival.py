@@ -13,6 +13,7 @@ from kvmha.errors import UserError
 from kvmha.features.site.link import SiteError
 from kvmha.host import CommandError
 from kvmha.nodes import relayed_messages
+from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.site_messages import Arrival
 from kvmha.remedy import about
 from kvmha.tools.network import service_probe
@@ -89,7 +90,7 @@ def wait_for_arrival(
     except (CommandError, UserError) as error:
         return Arrival(guest=guest, error=str(error))
     log(guest, f"{guest}: started at {site} by a switch ({reason})")
-    say(f"{guest}: runs at {site} on {node}" + (f"; waiting for {probe}" if probe else ""))
+    say(f"{guest}: runs at {site} on {node}" + (f"; waiting for {hide_addresses(probe)}" if probe else ""))
     arrival = Arrival(guest=guest, node=node)
     if settings.hook:
         variables = {"GUEST": guest, "SITE": site, "FROM": settings.of or settings.standby or "", "NODE": node}
@@ -104,7 +105,7 @@ def wait_for_arrival(
         for _ in host.poll(wait_s, POLL_S):
             problem = _probe_error(host, probe)
             if not problem:
-                return arrival.replace(service=probe)
+                return arrival.replace(service=hide_addresses(probe))
     return arrival.replace(error=problem and f"{guest}: no answer at {site} within {wait_s:.0f} s: {problem}")
 
 

@@ -183,6 +183,7 @@ def _wait_for_service(agent: FloatingIP) -> None:
     text = agent.param("start_probe")
     if not text:
         return
+    from kvmha.policy.secret_names import hide_addresses
     from kvmha.tools.network import service_probe
 
     service = service_probe.parse(text)
@@ -191,7 +192,7 @@ def _wait_for_service(agent: FloatingIP) -> None:
         if reason is None:
             return
         if agent.time_left(SERVICE_RESERVE) < SERVICE_POLL:
-            raise OcfError(codes.ERR_GENERIC, f"start_probe={text} does not answer: {reason}")
+            raise OcfError(codes.ERR_GENERIC, f"start_probe={hide_addresses(text)} does not answer: {reason}")
         agent.host.sleep(SERVICE_POLL)
 
 

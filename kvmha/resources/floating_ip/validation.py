@@ -105,17 +105,19 @@ def _check_errors(agent: FloatingIP, address: bytes) -> list[str]:
     elif gateway and packed_gateway == address:
         errors.append(f'check_gateway="{gateway}" is the address itself')
     if probe:
+        from kvmha.policy.secret_names import hide_addresses
         from kvmha.tools.network import service_probe
 
+        shown = hide_addresses(probe)
         try:
             service = service_probe.parse(probe)
         except ValueError:
-            errors.append(f'start_probe="{probe}" is not tcp://HOST:PORT or http://HOST:PORT/PATH')
+            errors.append(f'start_probe="{shown}" is not tcp://HOST:PORT or http://HOST:PORT/PATH')
         else:
             if network_links.normalize_address(service.host, agent.nic) == network_links.normalize_address(
                 network_links.split_zone(agent.param("ip"))[0], agent.nic
             ):
-                errors.append(f'start_probe="{probe}" probes the address itself, which is added only after the answer')
+                errors.append(f'start_probe="{shown}" probes the address itself, which is added only after the answer')
     return errors
 
 

@@ -12,6 +12,7 @@ import posix
 import sys
 
 from kvmha.host import CommandError, Host
+from kvmha.ocf import state_file
 from kvmha.ocf.report import Report
 from kvmha.policy import migrated_guest
 from kvmha.policy.guest import GuestIdentity
@@ -31,6 +32,9 @@ if TYPE_CHECKING:
 
 PROGRAM = "/usr/lib/kvmha/after-migration"
 EVENT = "after-migration"
+
+PROBES_FILE = "VirtualDomain-migration-probes"
+"""The state file with the ``probes`` of the check. They may have a token, and every user reads arguments."""
 
 LEARN_S = 1.0
 """Seconds for the switches to learn where the guest is: QEMU announces it five times in 0.6 s."""
@@ -88,11 +92,13 @@ def start(agent: VirtualDomain, guest: GuestIdentity, target: str, target_uri: s
         agent.env.migrate_source or agent.env.node,
         target,
         agent.param("hypervisor"),
-        # systemd would replace $NAME in an address.
         target_uri,
         str(posix.getpid()),
-        *(probe.replace("$", "$$") for probe in probes),
     )
+    state_file.discard(agent.host, PROBES_FILE, resource)
+    if probes:
+        with contextlib.suppress(OSError):
+            state_file.write(agent.host, PROBES_FILE, resource, {"probes": " ".join(probes)})
     try:
         agent.host.start(
             "systemd-run",
@@ -111,7 +117,8 @@ def start(agent: VirtualDomain, guest: GuestIdentity, target: str, target_uri: s
 
 def main() -> NoReturn:
     """Run the check's process, and exit."""
-    resource, name, uuid, source, target, uri, target_uri, pid, *probes = sys.argv[1:]
+    resource, name, uuid, source, target, uri, target_uri, pid = sys.argv[1:9]
+    probes = state_file.read(Host(), PROBES_FILE, resource).get("probes", "").split()
     check = MigrationCheck(
         resource=resource,
         guest=GuestIdentity(name=name, uuid=uuid),

@@ -10,6 +10,7 @@ import os
 
 from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout
 from kvmha.ocf import codes
+from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.service_check import is_address, select_probes
 from kvmha.record import Record
 from kvmha.tools.linux import pressure
@@ -80,7 +81,8 @@ def run_probe(agent: VirtualDomain, label: str, probe: str, seconds: float) -> F
 def _probe_address(agent: VirtualDomain, label: str, probe: str, seconds: float) -> Finding:
     from kvmha.tools.network import service_probe
 
-    unasked = f"{label}: service not asked: {probe}"
+    shown = hide_addresses(probe)
+    unasked = f"{label}: service not asked: {shown}"
     deadline = agent.host.now() + seconds
     try:
         service = service_probe.parse(probe)
@@ -93,7 +95,7 @@ def _probe_address(agent: VirtualDomain, label: str, probe: str, seconds: float)
     findings = []
     for position, address in enumerate(addresses):
         share = max((deadline - agent.host.now()) / (len(addresses) - position), 0.1)
-        failed = Finding(code=codes.ERR_GENERIC, detail=probe)
+        failed = Finding(code=codes.ERR_GENERIC, detail=shown)
         try:
             error = service_probe.query(agent.host, service, share, address=address)
         except (CommandTimeout, OSError) as silence:

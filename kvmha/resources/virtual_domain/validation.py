@@ -38,12 +38,13 @@ def parameter_errors(agent: VirtualDomain) -> list[str]:
 def _probe_errors(agent: VirtualDomain) -> list[str]:
     probe = agent.param("service_probe")
     if probe:
+        from kvmha.policy.secret_names import hide_addresses
         from kvmha.tools.network import service_probe
 
         try:
             service_probe.parse(probe)
         except ValueError:
-            return [f'service_probe="{probe}" is not tcp://HOST:PORT or http://HOST:PORT/PATH']
+            return [f'service_probe="{hide_addresses(probe)}" is not tcp://HOST:PORT or http://HOST:PORT/PATH']
     return []
 
 

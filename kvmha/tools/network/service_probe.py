@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import urllib.parse
 
+from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -54,7 +55,7 @@ def find_error(host: Host, text: str, timeout: float) -> str:
     try:
         return probe_error(host, parse(text), timeout, most=timeout) or ""
     except ValueError:
-        return f"not the address of a service: {text}"
+        return f"not the address of a service: {hide_addresses(text)}"
 
 
 def query(host: Host, service: Service, timeout: float, *, address: str = "") -> str | None:

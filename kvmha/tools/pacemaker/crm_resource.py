@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.host import CommandError, CommandFailed
+from kvmha.policy.secret_names import hide_addresses
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -145,7 +146,8 @@ def validation_error(host: Host, agent: str, params: dict[str, str], *, timeout:
     provider, _, name = rest.partition(":")
     arguments = ["--validate", "--class", kind, "--provider", provider, "--agent", name]
     for key, value in sorted(params.items()):
-        arguments += ["--option", f"{key}={value}"]
+        # Every user reads the arguments, and a probe's path does not make it valid or not.
+        arguments += ["--option", f"{key}={hide_addresses(value) if key.endswith('_probe') else value}"]
     done = host.run(PROGRAM, *arguments, timeout=timeout, ok=None)
     if done.rc == 0:
         return None

@@ -31,6 +31,20 @@ guests:
   - {name: web1, config: /etc/kvmha/web1.xml, recovery_limit: 45}
 """
 
+PROBE = "http://192.0.2.7/health?key=Sesam5"
+
+SERVED = f"""\
+guests:
+  - name: web1
+    config: /etc/kvmha/web1.xml
+    service:
+      probe: {{probe}}
+      interval: 30
+pools: [{{{{name: one, folder: /srv/one}}}}]
+backup: {{{{repository: /srv/backups}}}}
+site: {{{{of: paris, pool: one, repository: /srv/paris, services: {{{{db1: '{PROBE}2'}}}}}}}}
+"""
+
 
 def stored(text=TEXT):
     root = cib.parse_tree("<cib><configuration/></cib>")
@@ -51,6 +65,25 @@ def test_what_was_stored_says_the_same_but_for_the_passwords():
     assert options[1] == {"ip": "10.0.9.2", "password": "...", "snmp_auth_password": "..."}
     assert stored_description.is_same(read, cluster_yaml.parse(TEXT, "cluster.yaml"))
     assert not stored_description.is_same(read, cluster_yaml.parse(TEXT.replace("45", "46"), "cluster.yaml"))
+
+
+@pytest.mark.parametrize("written", [PROBE, f"'{PROBE}'", f"&own {PROBE}", f">-\n        {PROBE}"])
+def test_probes_are_stored_whole_shown_without_their_paths_and_not_applied_so(written):
+    text = TEXT.split("guests:")[0] + SERVED.format(probe=written)
+    kept = stored_description.read(stored(text))
+    assert (kept.guests[0].service.probe, kept.site.services) == (PROBE, {"db1": f"{PROBE}2"})
+    shown = description_text.hide_for_readers(text)
+    copy = cluster_yaml.parse(shown, "copy.yaml")
+    assert ("Sesam" in shown, copy.guests[0].service.probe) == (False, "http://192.0.2.7/...")
+    with pytest.raises(cluster_yaml.DescriptionError) as caught:
+        cluster_yaml.parse(shown, "copy.yaml", needs_secrets=True)
+    assert all(f"{place}: ... stands for" in str(caught.value) for place in ("service.probe", "site.services.db1"))
+
+
+def test_a_repository_whose_login_is_hidden_is_not_applied():
+    text = TEXT + "backup: {repository: 'rest:https://...@nas/'}\n"
+    with pytest.raises(cluster_yaml.DescriptionError, match=r"backup\.repository: \.\.\. stands for"):
+        cluster_yaml.parse(text, "copy.yaml", needs_secrets=True)
 
 
 def test_a_copy_without_its_passwords_is_not_applied():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha import alert
+from kvmha.ocf import state_file
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.migrated_guest import GuestCondition, GuestView, NetworkView
 from kvmha.policy.network_links import Link
@@ -188,4 +189,4 @@ def test_migrate_to_starts_it_as_a_service_of_its_own_and_does_not_wait(host, li
     words = argv[argv.index(PROGRAM) + 1 :]
     assert words[:7] == ("web1", "web1", UUID, "n1", "n2", "qemu:///system", N2)
     # The other script may look at what only the guest's node has.
-    assert words[8:] == (PROBE,)
+    assert (words[8:], state_file.read(host, after_migration.PROBES_FILE, "web1")) == ((), {"probes": PROBE})
