@@ -217,6 +217,8 @@ hosts:
   hugepages: 0
   panic: 10
   firewall: yes
+  # Prometheus.
+  metrics_from: [10.77.0.1]
   power_button: ignore
 
 # All guests are backed up with restic. Its password is in a file on every node, and nowhere in the cluster.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
@@ -95,20 +96,62 @@ def test_nftables_takes_the_table_also_a_second_time(rendered):
     assert "tcp dport @tcp_ports counter" in said
 
 
-def test_the_table_keeps_others_out_and_lets_nodes_in(wanted, rendered):
-    need("nft", "unshare", "ip", "python3")
+BEHIND_THE_TABLE = """\
+cluster: demo
+nodes:
+  - {name: n1, addresses: [10.0.0.1, 10.0.1.1, "fd00::1"], fencing: {agent: fence_ipmilan}}
+  - {name: n2, addresses: [10.0.0.2, 10.0.1.2, "fd00::2"], fencing: {agent: fence_ipmilan}}
+replication: {version: "8.4", link: 1}
+pools: [{name: fast, drbd: vg0/pool, ports: 7800-7899}]
+hosts: {metrics_from: [10.0.0.64/28]}
+"""
+
+
+def knock(tmp_path, layout, knocks):
+    """Return what the table of n1 does with each knock (knock.py)."""
+    need("nft", "unshare", "ip", "sysctl")
     need_root()
-    (table,) = files(rendered, "nftables/kvmha.nft")
-    script = Path(__file__).with_name("knock.py")
-    node = wanted.nodes[1].addresses[0]
-    port = "2224"
-    own = wanted.nodes[0].addresses[0]
-    said = told("unshare", "--net", "python3", str(script), str(table), own, port, node, "10.77.0.250").out
-    assert said.splitlines() == [
-        f"{node} answers", "called answers",
-        # Whoever is no node is kept out, and answers all the same where a node calls: a fence device, or a storage.
-        "10.77.0.250 silence", "called answers",
-    ]  # fmt: skip
+    rendered = render.render(cluster_yaml.parse(BEHIND_THE_TABLE, "cluster.yaml"))
+    for name in ("nftables/kvmha.nft", "sysctl/60-kvmha.conf"):
+        (tmp_path / Path(name).name).write_text(rendered[name])
+    script = str(Path(__file__).with_name("knock.py"))
+    said = told("unshare", "--net", "--mount", sys.executable, script, str(tmp_path), layout, *knocks).out
+    return dict(zip(knocks, said.split()))
+
+
+def test_the_table_keeps_others_out_and_lets_nodes_in(tmp_path):
+    expected = {
+        "guest,10.0.0.2,10.0.0.1,2224": "heard",
+        "guest,10.0.0.9,10.0.0.1,2224": "silence",
+        "guest,10.0.0.9,10.0.0.1,5405": "silence",
+        "guest,10.0.0.9,10.0.0.1,22": "heard",
+        "guest,10.0.0.2,10.0.0.1,9664": "heard",
+        "guest,10.0.0.9,10.0.0.1,9664": "silence",
+        "guest,10.0.0.70,10.0.0.1,9664": "heard",
+        "guest,10.0.0.70,10.0.0.1,2224": "silence",
+        # Whoever is no node answers all the same where a node calls: a fence device, or a storage.
+        "call": "heard",
+    }
+    assert knock(tmp_path, "cable", expected) == expected
+
+
+@pytest.mark.parametrize("layout", ["cable", "bridge", "stacked", "mesh"])
+def test_a_node_s_address_counts_only_on_its_interface(tmp_path, layout):
+    expected = {
+        "wire,10.0.1.2,10.0.1.1,7800": "heard",
+        "wire,fd00::2,fd00::1,16514": "heard",
+        "guest,10.0.1.2,10.0.1.1,7800": "silence",
+        "guest,10.0.0.2,10.0.1.1,7800": "silence",
+        "guest,fd00::2,fd00::1,16514": "silence",
+        "nat,10.0.0.2,10.0.0.1,2224": "silence",
+        "nat,10.0.0.2,192.168.122.1,16514": "silence",
+    }
+    assert knock(tmp_path, layout, expected) == expected
+
+
+def test_no_route_cuts_a_node_off(tmp_path):
+    knocks = ("wire,10.0.1.2,10.0.1.1,7800", "wire,fd00::2,fd00::1,16514", "nat,10.0.1.2,10.0.1.1,5406")
+    assert knock(tmp_path, "asymmetric", knocks) == dict.fromkeys(knocks, "heard")
 
 
 def test_logrotate_takes_the_rules(rendered, tmp_path):

@@ -10,7 +10,10 @@ import json
 import re
 import shutil
 
+from kvmha.cluster.description import cluster_yaml, render
+from kvmha.features.apply.describe_cluster import FIREWALL
 from kvmha.host import CommandFailed
+from kvmha.lab.cluster_setup import describe_cluster
 from tests.conftest import CHECKOUT
 
 PROGRAMS = ("prometheus", "prometheus-alertmanager", "prometheus-node-exporter")
@@ -63,14 +66,23 @@ def missing_programs():
 
 @contextlib.contextmanager
 def exporters(cluster):
-    """Run kvmha's exporter on each node, also after it has booted anew."""
+    """Run kvmha's exporter on each node, also after it has booted anew, and let Prometheus reach it."""
+    text = describe_cluster(cluster.plan) + f"hosts: {{metrics_from: [{cluster.plan.watch_address}]}}\n"
+    table = render.render(cluster_yaml.parse(text, "cluster.yaml"))["nftables/kvmha.nft"]
+    before = {node: cluster.run(node, "cat", FIREWALL).out for node in cluster.nodes}
     for node in cluster.nodes:
+        _load_firewall(cluster, node, table)
         cluster.run(node, "systemctl", "enable", "--quiet", "--now", "kvmha-exporter")
     try:
         yield
     finally:
         for node in cluster.nodes:
             cluster.run(node, "systemctl", "disable", "--quiet", "--now", "kvmha-exporter", ok=None)
+            _load_firewall(cluster, node, before[node], ok=None)
+
+
+def _load_firewall(cluster, node, table, ok=(0,)):
+    cluster.run(node, "sh", "-c", 'cat >"$0" && nft --file "$0"', FIREWALL, given=table, ok=ok)
 
 
 @contextlib.contextmanager

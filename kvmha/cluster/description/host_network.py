@@ -11,12 +11,17 @@ from kvmha.policy.pools import list_ports
 from kvmha.policy.shutdown import split_ups
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from kvmha.cluster.description.fields import ClusterDescription, Node
 
     Ports = list[tuple[str, str]]
 
 COROSYNC_PORT = 5405
 """knet's link 0; every further link has the next one (corosync.conf(5), mcastport)."""
+
+EXPORTER_PORT = 9664
+"""That of ClusterLabs' ha_cluster_exporter, whose metrics are served there too."""
 
 PCSD_PORT = 2224
 LIBVIRT_PORTS = {"tls": 16514, "tcp": 16509}
@@ -66,10 +71,7 @@ def firewall_ports(description: ClusterDescription) -> tuple[dict[int, list[str]
     tcp: Ports = [(str(PCSD_PORT), "pcsd"), (MIGRATION_PORTS, "guests that move")]
     if description.migration.transport in LIBVIRT_PORTS:
         tcp.append((str(LIBVIRT_PORTS[description.migration.transport]), "libvirt"))
-    ranges = {pool.name: pool.ports for pool in description.pools if pool.ports}
-    in_pools = {port for ports in ranges.values() for port in list_ports(ports)}
-    tcp += [(str(disk.port), f"DRBD {disk.name}") for disk in description.drbd if disk.port not in in_pools]
-    tcp += [(ports, f"DRBD of the pool {name}") for name, ports in ranges.items()]
+    tcp += list_drbd_ports(description)
     served = {ups for ups in description.ups_by_node.values() for node in description.nodes if is_ups_server(node, ups)}
     tcp += [(port, "the UPS's server") for port in sorted({split_ups(ups)[1] for ups in served})]
     if description.booth:
@@ -77,7 +79,24 @@ def firewall_ports(description: ClusterDescription) -> tuple[dict[int, list[str]
         addresses += [*(site.address for site in booth.sites), *booth.arbitrators]
         for ports in (tcp, udp):
             ports.append((str(booth.port), "booth"))
-    members: dict[int, list[str]] = {4: [], 6: []}
+    return _group_by_version(addresses), tcp, udp
+
+
+def list_drbd_ports(description: ClusterDescription) -> Ports:
+    """Return the TCP ports of DRBD: those of single resources, and the ranges of pools."""
+    ranges = {pool.name: pool.ports for pool in description.pools if pool.ports}
+    in_pools = {port for ports in ranges.values() for port in list_ports(ports)}
+    single = [(str(disk.port), f"DRBD {disk.name}") for disk in description.drbd if disk.port not in in_pools]
+    return single + [(ports, f"DRBD of the pool {name}") for name, ports in ranges.items()]
+
+
+def list_link_addresses(description: ClusterDescription) -> list[dict[int, list[str]]]:
+    """Return for each link the nodes' addresses by IP version."""
+    return [_group_by_version(link) for link in zip(*(node.addresses for node in description.nodes))]
+
+
+def _group_by_version(addresses: Iterable[str]) -> dict[int, list[str]]:
+    by_version: dict[int, list[str]] = {4: [], 6: []}
     for address in dict.fromkeys(addresses):
-        members[ipaddress.ip_address(address).version].append(address)
-    return members, tcp, udp
+        by_version[ipaddress.ip_address(address).version].append(address)
+    return by_version

@@ -132,6 +132,13 @@ def floating_address(text: str) -> str:
     return str(ip)
 
 
+def subnet(text: str) -> str:
+    """Return an address, or a network with the length of its prefix, in its usual spelling."""
+    if "%" in text:
+        raise ValueError(text)
+    return str(ipaddress.ip_network(text) if "/" in text else ipaddress.ip_address(text))
+
+
 def host(text: str) -> str:
     """Return a host name, or an address that another host can reach."""
     try:

@@ -19,7 +19,14 @@ from kvmha.cluster.description import configuration, crmsh_commands, node_files,
 from kvmha.cluster.description.cluster_yaml import template_folder
 from kvmha.cluster.description.configuration.settings import msgwait_s
 from kvmha.cluster.description.creation_commands import creation_argvs
-from kvmha.cluster.description.host_network import certificate_names, firewall_ports, migration_names
+from kvmha.cluster.description.host_network import (
+    EXPORTER_PORT,
+    certificate_names,
+    firewall_ports,
+    list_drbd_ports,
+    list_link_addresses,
+    migration_names,
+)
 from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import is_secret
@@ -204,7 +211,10 @@ def _template_variables(description: ClusterDescription) -> dict[str, object]:
         "msgwait": msgwait_s(description.sbd) if description.sbd else None,
         "uses_drbd": description.uses_drbd,
         "members": members,
-        "tcp_ports": tcp_ports,
+        "link_addresses": list_link_addresses(description),
+        "drbd_ports": [ports for ports, _use in list_drbd_ports(description)],
+        "exporter_port": EXPORTER_PORT,
+        "tcp_ports": [*tcp_ports, (str(EXPORTER_PORT), "the exporter")],
         "udp_ports": udp_ports,
         "migration_names": migration_names(description),
         "certificate_names": certificate_names(description),

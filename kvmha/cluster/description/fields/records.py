@@ -276,6 +276,7 @@ class Hosts(Record):
     hugepages: int | None
     panic: int
     firewall: bool
+    metrics_from: tuple[str, ...]
     power_button: str
 
 

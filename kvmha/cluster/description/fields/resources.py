@@ -584,6 +584,14 @@ HOSTS = (
         default=True,
         help="Whether to render an nftables table that closes the cluster's ports to all but the nodes.",
     ),
+    Field(
+        name="metrics_from",
+        shape="values",
+        parse=parsers.subnet,
+        default=(),
+        help="Who may reach the exporter's port 9664 through that firewall, beside the nodes.",
+        expects="a list of addresses or networks, such as 10.0.0.0/24",
+    ),
     choice_field(
         "power_button",
         ("ignore", "poweroff"),
