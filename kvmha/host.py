@@ -94,10 +94,21 @@ class CommandFailed(CommandError):
     """The command ended with an exit code that is not an answer."""
 
     def __init__(self, done: Completed) -> None:
+        if _DRBD_SECRET in done.err:
+            done = done.replace(err=_hide_drbd_secret(done.err))
         lines = [line.strip() for line in (done.err or done.out).splitlines() if line.strip()]
         how = f"exited with {done.rc}" if done.rc >= 0 else f"was killed by signal {-done.rc}"
         super().__init__(done.argv, f"{how}: {lines[-1][:160]}" if lines else how)
         self.done = done
+
+
+_DRBD_SECRET = "--shared-secret="
+"""drbdadm prints the whole command line of a step that has failed."""
+
+
+def _hide_drbd_secret(text: str) -> str:
+    first, *parts = text.split(_DRBD_SECRET)
+    return f"{_DRBD_SECRET}... ".join((first, *(part.partition(" ")[2] for part in parts)))
 
 
 def decode_user_text(content: bytes, path: str) -> str:

@@ -10,6 +10,7 @@ import os
 from typing import TYPE_CHECKING
 
 from kvmha.lab.plan import LabError
+from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import first_cib
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
 DISK = "/dev/mapper/data"
 """What DRBD has below it: the data disk through the device mapper, so that a drill can make it fail."""
+
+COMMON = "drbd/global_common.conf"
 
 UNIT = "kvmha-lab-disk.service"
 DISK_UNIT = """\
@@ -63,6 +66,7 @@ def form_cluster(lab: Lab, description: ClusterDescription, files: dict[str, str
     """Make the cluster of an empty lab, and hand it the configuration. Raises LabError, CommandError."""
     names = [node.name for node in lab.plan.nodes]
     keys = {f"/etc/{place}/authkey": os.urandom(128).hex() for place in ("corosync", "pacemaker")}
+    secret = shared_secret.derive(keys["/etc/corosync/authkey"].encode())
 
     def configure(name: str) -> None:
         lab.write_file(name, "/etc/corosync/corosync.conf", files["corosync.conf"])
@@ -70,6 +74,8 @@ def form_cluster(lab: Lab, description: ClusterDescription, files: dict[str, str
         for path, key in keys.items():
             lab.write_file(name, path, key, mode=0o400)
         lab.run(name, "sh", "-c", PREPARE, "kvmha-lab", *SERVICES, timeout=TIMEOUT_S)
+        if description.uses_drbd:
+            lab.write_file(name, shared_secret.PATH, shared_secret.add(files[COMMON], secret), mode=0o600)
 
     progress("cluster", f"configuring {', '.join(names)}")
     _call_on_each(lab, names, configure)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.units import GIB, MIB
+from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters, invariants
 from tests.sim.tools import images
@@ -96,12 +97,19 @@ def empty_pair(form="", nodes=NODES):
     return set_up(world, text)
 
 
+def render_common(text):
+    """Return global_common.conf as kvmha cluster setup leaves it for a cluster.yaml."""
+    description = cluster_yaml.parse(text, "cluster.yaml")
+    secret = shared_secret.derive(description.cluster.encode() * 32)
+    return shared_secret.add(render.render(description)["drbd/global_common.conf"], secret)
+
+
 def set_up(world, text):
     """Make a cluster with thin pools of the hosts of a cluster.yaml, and return the world."""
-    common = render.render(cluster_yaml.parse(text, "cluster.yaml"))["drbd/global_common.conf"]
+    common = render_common(text)
     for node in world.nodes.values():
         add_pools(node)
-        node.files.put("/etc/drbd.d/global_common.conf", common)
+        node.files.put(shared_secret.PATH, common, 0o600)
         images.create(node, IMAGE, "raw", MIB).entry.write(0, BOOT_SECTOR)
     clusters.start_cluster(world, text)
     # That spares each story the wait for the timer.

@@ -10,6 +10,7 @@ from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy.peer_data import is_same_node
 from kvmha.remedy import advise, advise_step
+from kvmha.tools.drbd import drbd_conf
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -325,6 +326,28 @@ def _check_drbd_verify(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
+def _check_drbd_authentication(facts: Facts) -> Iterator[RuleResult]:
+    yield from (unknown for _, unknown in _used_resources(facts) if unknown)
+    used = {resource.name for resource, _unknown in _used_resources(facts) if resource}
+    for node, unknown in nodes_with(facts, "drbd") if used else ():
+        if unknown:
+            yield unknown
+        if node is None:
+            continue
+        resources = (each for each in drbd_conf.parse(node.drbd or "") if each.name in used)
+        if names := [each.name for each in resources if not each.option("net", drbd_conf.ALGORITHM)]:
+            yield Problem(
+                subject=f"DRBD {', '.join(names)} on {node.node}",
+                message="whoever has the peer's address can read and overwrite the disk",
+                chain="no cram-hmac-alg; kvmha adds it to its own global_common.conf once all nodes are online with "
+                "this version",
+                by_hand=(
+                    'net { cram-hmac-alg sha256; shared-secret "SECRET"; }   # in files of your own, on all nodes, '
+                    "then drbdadm adjust",
+                ),
+            )
+
+
 def _check_drbd_screen_port(facts: Facts) -> Iterator[RuleResult]:
     for name, ports in facts.pool_ports.items():
         yield from _find_screen_port(f"pool {name}", ports, "pools: ports")
@@ -491,6 +514,15 @@ RULES = (
         find=_check_drbd_max_peers,
         looks_at="How many peers the metadata of each replica of DRBD 9 have space for.",
         why="With space for one peer, a replica that was promoted may lack extents in its activity log.",
+    ),
+    Rule(
+        id="drbd-authentication",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB, NODES),
+        find=_check_drbd_authentication,
+        looks_at="cram-hmac-alg, on each node.",
+        why="Without a secret, DRBD knows its peer only by an address.",
     ),
     Rule(
         id="drbd-screen-port",

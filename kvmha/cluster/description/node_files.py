@@ -79,10 +79,9 @@ def list_drbd_files(description: ClusterDescription) -> Iterator[NodeFile]:
     """Yield the file that all DRBD resources have in common, and then one for each."""
     if not description.uses_drbd:
         return
-    common = "drbd/global_common.conf"
     # A function of node.sh that skips resources that are down.
     all_of_them = tuple(("adjust", disk.name) for disk in description.drbd)
-    yield _same_named_file(common, f"/etc/drbd.d/{common.rpartition('/')[2]}", after=all_of_them)
+    yield _same_named_file("drbd/global_common.conf", "/etc/drbd.d/global_common.conf", mode=0o600, after=all_of_them)
     for disk in description.drbd:
         name = f"{disk.name}.res"
         variables = {"disk": disk, "hosts": _drbd_hosts(disk, description)}

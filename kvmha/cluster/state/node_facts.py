@@ -29,7 +29,7 @@ from kvmha.tools.domain.exclusive_use import disk_claims, other_claims
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.domain.processor import parse_cpu
 from kvmha.tools.domain.screens import find_open_screens
-from kvmha.tools.drbd import drbd_conf
+from kvmha.tools.drbd import drbd_conf, shared_secret
 from kvmha.tools.drbd import metadata as drbd_metadata
 from kvmha.tools.fencing import sbd
 from kvmha.tools.libvirt import hook, libvirt_autostart
@@ -271,6 +271,9 @@ def read_drbd_conf(host: Host) -> str:
     try:
         return drbd_conf.dump(host, timeout=TIMEOUT) if host.which("drbdadm") else ""
     except CommandFailed as error:
+        # Only root reads the file with the peers' secret; for others this raises the reason.
+        if host.exists(shared_secret.PATH):
+            host.read_bytes(shared_secret.PATH)
         raise _RefusedError(error.done) from None
 
 

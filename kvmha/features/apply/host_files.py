@@ -13,6 +13,7 @@ from kvmha.nodes import own_name
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.peer_data import is_same_node
 from kvmha.record import Record
+from kvmha.tools.drbd import shared_secret
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -33,7 +34,10 @@ SCRIPT = f"""\
 exec 2>/dev/null
 is_here() {{ :; }}
 tell() {{
-    if [ -e "$1" ]; then echo "{MARK} $1 $(sha256sum <"$1")"; else echo "{MARK} $1 missing"; fi
+    if [ -e "$1" ]; then echo "{MARK} $1 $(digest "$1" <"$1")"; else echo "{MARK} $1 missing"; fi
+}}
+digest() {{
+    if [ "$1" = {shared_secret.PATH} ]; then sed '/{shared_secret.MARK}$/d' | sha256sum; else sha256sum; fi
 }}
 echo
 echo "{MARK} name $(uname -n)"

@@ -21,6 +21,7 @@ from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf, qdevice_certificates
+from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import first_cib
 
 if TYPE_CHECKING:
@@ -105,8 +106,22 @@ def set_up_cluster(host: Host, wanted: WantedCluster, progress: Callable[[str], 
             WRITE_FILES,
             given="".join(f"{_encode(content)}\n" for content in (wanted.corosync.encode(), key, other)),
         )
+    if wanted.description.uses_drbd:
+        _install_drbd_secret(host, names, key)
     first_cib.write(host)
     start_nodes(host, wanted, names, progress)
+
+
+def _install_drbd_secret(host: Host, names: tuple[str, ...], key: bytes) -> None:
+    """Have DRBD authenticate its peers from the first connection on. Raises UserError."""
+    access = NodeAccess(host, own_name(host, names))
+    hosts = [access.host_of(name) for name in names]
+    try:
+        if all(shared_secret.can_install(each, names) for each in hosts):
+            for each in hosts:
+                shared_secret.install(each, shared_secret.derive(key))
+    except CommandError as error:
+        raise UserError(about(shared_secret.PATH, error)) from None
 
 
 def start_nodes(host: Host, wanted: WantedCluster, names: tuple[str, ...], progress: Callable[[str], None]) -> None:

@@ -27,6 +27,7 @@ from kvmha.features.apply.host_survey import BARE, JOIN_MARK, MEMBER
 from kvmha.nodes import own_name
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.corosync import corosync_quorumtool
+from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import pool_disks
 
@@ -272,6 +273,7 @@ class NodeJoin:
         options = self._hosts.options
         if hosts.announce(f"copy the cluster's keys and /etc/kvmha to {node}"):
             self._shell.run(node, UNPACK, given=self._shell.run(self._shell.here, PACK_CLUSTER_FILES))
+            self._copy_drbd_secret()
             units = self._shell.run(self._shell.here, LIST_UNITS).split()
             self._shell.run(node, ENABLE_UNITS, *units)
         hosts.authenticate_pcs()
@@ -295,6 +297,11 @@ class NodeJoin:
                 raise apply_steps.ApplyError(f"{node} is set up, but has not joined: {error}") from None
         if not options.is_dry_run:
             self._require_own_replicas(live)
+
+    def _copy_drbd_secret(self) -> None:
+        """Give the host the secret that the members ask for, whichever version of kvmha it has."""
+        if self._wanted.description.uses_drbd and (secret := shared_secret.read(self._host)):
+            shared_secret.install(self._shell.access.host_of(self._node), secret)
 
     def _require_own_replicas(self, live: cib.Cib) -> None:
         """Stop at the resources of the field drbd: kvmha has not made their disks, and so does not write on them."""

@@ -182,10 +182,10 @@ class DRBD(Agent):
         return state
 
     def _reconnect(self, resource: str, state: ReplicaState) -> ReplicaState:
-        """Connect again, with the configured settings, where only one side allowed two primaries; return the state.
+        """Connect again, with the configured settings, where those of the two sides differed; return the state.
 
-        A change of that setting does not reach the peer over a link that has just failed, although DRBD still shows
-        Connected. So this node may have no mark of a migration.
+        A change of allow-two-primaries does not reach the peer over a link that has just failed, although DRBD still
+        shows Connected. So this node may have no mark of a migration. And DRBD gives up on a caller without the secret.
         """
         from kvmha.resources.drbd import before_resync
         from kvmha.tools.drbd import commands
@@ -196,7 +196,7 @@ class DRBD(Agent):
             for name in state.mismatched:
                 argv = commands.connect_argv(name, configuration=self.param("drbdconf"))
                 self.host.run(*argv, timeout=self.time_left() / 4 + 0.1)
-                self.report.log(f"{name}: connecting again, as only one side allowed two primaries")
+                self.report.log(f"{name}: connecting again, as the sides differed in allow-two-primaries or the secret")
             return replica_state.gather_state(self, resource) or state
         except (CommandError, OSError) as error:
             return state.replace(trouble=state.trouble or f"cannot connect again: {error}")

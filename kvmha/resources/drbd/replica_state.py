@@ -74,7 +74,7 @@ class ReplicaState(Record):
     split: tuple[str, ...] = ()
     """Peers with which there is a split brain."""
     mismatched: tuple[str, ...] = ()
-    """Connections, by drbdadm's names, that DRBD has given up because only one side allowed two primaries."""
+    """Connections, by drbdadm's names, that DRBD has given up because the sides' settings differed."""
 
 
 def resource_name(agent: Agent) -> str:

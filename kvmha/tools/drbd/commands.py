@@ -91,6 +91,11 @@ def two_primaries_argv(
     return (*drbdadm_argv(configuration), "net-options", option, f"{resource}:{peer}" if peer else resource)
 
 
+def authenticate_argv(resource: str, digest: str, secret: str) -> tuple[str, ...]:
+    """Ask the peers for a secret whenever they connect from now on. drbdsetup takes it in no other way."""
+    return ("drbdadm", "net-options", f"--cram-hmac-alg={digest}", f"--shared-secret={secret}", resource)
+
+
 def connect_argv(
     resource: str, *, discard: bool = False, configuration: str = DEFAULT_CONFIGURATION
 ) -> tuple[str, ...]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.host import CommandError, CommandFailed, CommandMissing
 from kvmha.policy.network_links import normalize_address
 from kvmha.record import Record
 
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
 
 SECRET = "shared-secret"
 """The option that nobody else may read (drbd.conf(5)); drbdadm prints it like any other, on a line of its own."""
+
+ALGORITHM = "cram-hmac-alg"
+"""The option with which DRBD asks a peer for that secret."""
 
 
 class DrbdConfError(ValueError):
@@ -78,6 +82,20 @@ def dump(host: Host, *, timeout: float) -> str:
     """Return this node's configuration as text, without what authenticates the peers. Raises CommandError."""
     lines = host.run(*dump_argv(), timeout=timeout).out.splitlines(keepends=True)
     return "".join(line for line in lines if not line.strip().startswith(SECRET))
+
+
+def query_with_secrets(host: Host, *, timeout: float) -> tuple[DrbdResource, ...]:
+    """Return a node's resources with all of their options, which are not for printing. Raises CommandError."""
+    try:
+        return parse(host.run(*dump_argv(), timeout=timeout).out)
+    except CommandMissing:
+        return ()
+    except CommandFailed as error:
+        if "no resources defined" in error.done.err:
+            return ()
+        raise
+    except DrbdConfError as error:
+        raise CommandError(dump_argv(), f"printed no configuration: {error}") from None
 
 
 def parse(text: str) -> tuple[DrbdResource, ...]:

@@ -26,6 +26,8 @@ VERSION = "8.4.11"
 
 NO_CONNECTION = "??: Failure: (162) Invalid configuration request"
 
+SECRET_OPTIONS = ("cram-hmac-alg", "shared-secret")
+
 MODULE_FILES = ("/proc/drbd", "/sys/module/drbd")
 
 
@@ -236,6 +238,13 @@ def _allow_two_primaries(replica, value):
         side.change(net={**side.net, "allow-two-primaries": value})
 
 
+def _set_secret(replica, options):
+    """Take the secret for the next handshake; a connection stays."""
+    if replica.net is None:
+        raise Exit(10, NO_CONNECTION)
+    replica.change(net={**replica.net, **{name: options[name] for name in SECRET_OPTIONS}})
+
+
 def _resize_alone(replica):
     """Take all of the disk below without a connection; the new part counts as changed."""
     drbd_connection.ping(replica)
@@ -289,6 +298,7 @@ def _format_events(replica, *, statistics):
 
 def _format_options(replica):
     net = {name: value for name, value in (replica.net or {}).items() if name != "addresses"}
+    net |= {name: f'"{net[name]}"' for name in SECRET_OPTIONS if name in net}
     sections = (
         f"    {section} {{\n{''.join(f'        {name} {value};{chr(10)}' for name, value in options.items())}    }}\n"
         for section, options in (("net", net), ("disk", replica.disk_options))
@@ -352,7 +362,7 @@ def drbdadm(process):
     verb, name = (word.removesuffix("/0") for word in words if not word.startswith("-"))
     call = (verb, *(word for word in words if word.startswith("-")))
     resources = [each for each in drbd_configuration.read(node).values() if name in ("all", each.name)]
-    if not resources:
+    if not resources and (call, name) != (("dump",), "all"):
         raise Exit(
             1, "no resources defined!" if name == "all" else f"'{name}' not defined in your config (for this host)."
         )
@@ -401,12 +411,16 @@ def _change(module, call, resource, minor):
             request(replica, _connect, resource)
         elif replica.net["allow-two-primaries"] != (configured := resource.options("net")["allow-two-primaries"]):
             request(replica, _allow_two_primaries, configured)
+        if replica.net and any(replica.net[name] != resource.options("net")[name] for name in SECRET_OPTIONS):
+            request(replica, _set_secret, resource.options("net"))
     elif call == ("attach",):
         request(replica, _attach, resource)
     elif call in (("connect",), ("connect", "--discard-my-data")):
         request(replica, _connect, resource, discards_data=len(call) == 2)
     elif call[0] == "net-options" and len(call) == 2 and call[1].startswith("--allow-two-primaries="):
         request(replica, _allow_two_primaries, call[1].partition("=")[2])
+    elif call[0] == "net-options" and tuple(word[2:].partition("=")[0] for word in call[1:]) == SECRET_OPTIONS:
+        request(replica, _set_secret, dict(word[2:].split("=") for word in call[1:]))
     elif call in CHANGES:
         request(replica, CHANGES[call])
     else:

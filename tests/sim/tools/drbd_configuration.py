@@ -15,7 +15,14 @@ PATH = "/etc/drbd.conf"
 SECTIONS = ("net", "disk", "options", "handlers", "startup")
 
 DEFAULTS = {
-    "net": {"protocol": "C", "allow-two-primaries": "no", "ping-int": "10", "ping-timeout": "5"},
+    "net": {
+        "protocol": "C",
+        "allow-two-primaries": "no",
+        "ping-int": "10",
+        "ping-timeout": "5",
+        "cram-hmac-alg": "",
+        "shared-secret": "",
+    },
     "disk": {"fencing": "dont-care", "resync-rate": "250K"},
 }
 

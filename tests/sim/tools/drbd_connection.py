@@ -104,7 +104,21 @@ def seek(replica):
             _meet(replica, peer)
 
 
+def _authenticate(one, other):
+    """Tell whether the sides have the same secret, or none. A side that asks in vain gives up, the other one not."""
+    if len({(side.net["cram-hmac-alg"], side.net["shared-secret"]) for side in (one, other)}) == 1:
+        return True
+    one.world.note(f"{one.name}: {one.node.name} and {other.node.name} do not connect: their secrets differ")
+    for side in (one, other):
+        if side.net["cram-hmac-alg"]:
+            side.module.log.append(f"drbd {side.name}: Authentication of peer failed")
+            lose(side, gives_up=True)
+    return False
+
+
 def _meet(one, other):
+    if not _authenticate(one, other):
+        return
     differs = any(one.net[option] != other.net[option] for option in ("protocol", "allow-two-primaries"))
     are_two = one.role == other.role == PRIMARY and one.net["allow-two-primaries"] != "yes"
     if one.net["allow-two-primaries"] != other.net["allow-two-primaries"]:

@@ -517,6 +517,12 @@ BREAKS = {
         (),
     ),
     "drbd-max-peers": ("drbd", fields(drbd_max_peers={"drbd1": 1}), fields(drbd_max_peers={"drbd2": 1}), ()),
+    "drbd-authentication": (
+        "drbd",
+        drbd("        cram-hmac-alg sha256;\n", ""),
+        drbd("hmac-alg sha256", "hmac-alg sha1"),
+        (),
+    ),
     "drbd-screen-port": ("drbd", drbd(":7790", ":5900"), drbd(":7790", ":5899"), ()),
     "drbd-verify": ("drbd", drbd("        verify-alg sha256;\n", ""), drbd("sha256", "crc32c"), ()),
     # DRBD notices after 10.5 s, corosync after 6.6 s; the handler takes 10 s.
