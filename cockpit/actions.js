@@ -30,6 +30,9 @@ export function poolField({pools = []}) {
 export const NAME = {name: "name", label: "Name", isRequired: true};
 export const STOPPED = {name: "stopped", label: "Do not start it", type: "checkbox"};
 
+/** @type {Field} */
+const FORCE = {name: "force", label: "Cut its power, without a shutdown", type: "checkbox"};
+
 /** @type {Field[]} */
 export const LOGIN = [
     {name: "user", label: "User", hint: "By default the one that the image has"},
@@ -70,7 +73,7 @@ export const resume = guest => ({label: "Resume", title: `Resume ${guest}`, word
 const shutDown = (label, guest) => ({
     label,
     title: `${label} ${guest}`,
-    fields: [{name: "force", label: "Cut its power, without a shutdown", type: "checkbox"}],
+    fields: [FORCE],
     words: values => ["guest", label.toLowerCase(), guest, ...switches(values, "force")],
     losesDataOf: values => values.force ? guest : "",
 });
@@ -88,8 +91,10 @@ export const migrate = (guest, targets) => ({
     fields: [
         {name: "node", label: "To", choices: ["", ...targets].map(node => [node, node || "Where most memory is free"])},
         {name: "cold", label: "Shut it down, and start it there", type: "checkbox"},
+        {name: "cut-power", label: "For that, cut its power without a shutdown", type: "checkbox"},
     ],
-    words: values => ["migrate", guest, ...values.node ? [values.node] : [], ...switches(values, "cold")],
+    words: values => ["migrate", guest, ...values.node ? [values.node] : [], ...switches(values, "cold", "cut-power")],
+    losesDataOf: values => values["cut-power"] ? guest : "",
 });
 
 /** @param {string} guest @param {Status} status @returns {Action} */
@@ -122,7 +127,11 @@ export const setLogin = guest => ({
 
 /** @param {string} guest @returns {Action} */
 export const remove = guest => ({
-    label: "Remove", title: `Remove ${guest}`, words: () => ["guest", "remove", guest], losesDataOf: () => guest,
+    label: "Remove",
+    title: `Remove ${guest}`,
+    fields: [FORCE],
+    words: values => ["guest", "remove", guest, ...switches(values, "force"), "--confirm", guest],
+    losesDataOf: () => guest,
 });
 
 /** @param {string} guest @returns {Action} */

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.features.migration.drain import Drain, claim_node, name_other_domains, plan_drain
+from kvmha.features.migration.drain import Drain, claim_node, name_other_domains, plan_drain, refuse_paused
 from kvmha.policy.formats import format_count
 from kvmha.record import plain
 from kvmha.remedy import join
@@ -40,6 +40,8 @@ def _drain(args: argparse.Namespace, context: MigrationContext) -> int:
         on_guest=_show_progress if sys.stderr.isatty() else None,
     )
     _clear_progress()
+    if not args.cut_power:
+        refuse_paused(context, node, planned.plan, is_forced=args.override)
     others = name_other_domains(context, node, _warn)
     if args.dry_run or not args.json:
         _print_plan(planned, node, others, as_json=args.json)
@@ -53,7 +55,7 @@ def _drain(args: argparse.Namespace, context: MigrationContext) -> int:
     if planned.refusals:
         print(f"kvmha: {node}: drained with --override in spite of: {'; '.join(planned.refusals)}", file=sys.stderr)
     reporter = TerminalReporter(host, planned.predictions, is_quiet=args.json)
-    drain = Drain(context, node, planned.plan, reporter)
+    drain = Drain(context, node, planned.plan, reporter, cuts_power=args.cut_power)
     result = drain.run(is_forced=args.override)
     if not result.was_interrupted:
         reporter.progress(_format_result(result, node, others, is_in_standby=drain.is_in_standby))

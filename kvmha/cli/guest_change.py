@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data import running_guest
 from kvmha.cli.change_options import make_options
+from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_steps
 from kvmha.features.guests import add, power, remove, run_states, take, undo, update_definition
 from kvmha.record import plain
+from kvmha.remedy import advise
 
 if TYPE_CHECKING:
     import argparse
@@ -164,21 +167,27 @@ def _undo(args: argparse.Namespace, host: Host, options: ChangeOptions, report: 
 
 
 def _remove(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
+    from kvmha.cli.backup_choice import confirm_loss
+
     name = args.guest
+    if args.confirm is not None:
+        check_confirmation(name, args.confirm)
     is_dry_run = args.dry_run
     tense = "would be" if is_dry_run else "is"
     if remove.forget_unfinished(host, name, options):
         removal = remove.Removal(name=name, definition="", constraints=())
         report.step(f"{name}: never finished its first boot, and {tense} forgotten; its disk stays")
     else:
-        removal = remove.remove_guest(host, name, options)
+        removal = remove.remove_guest(
+            host, name, options, is_forced=args.force, confirm=functools.partial(confirm_loss, args)
+        )
         if not report.is_json:
             for constraint in removal.constraints:
                 print_progress(f"constraint {'would be ' if is_dry_run else ''}removed: {constraint}")
         where = f"; its definition {tense} in {removal.definition}" if removal.definition else ""
         _print_text(report, f"{name}: {'would be stopped and ' if is_dry_run else ''}removed{where}; its disks stay")
         if removal.pool_disks:
-            back = f"until then, kvmha guest add {removal.definition} brings the guest back"
+            back = "until then, " + advise(("kvmha", "guest", "add", removal.definition), "brings the guest back")
             _print_text(
                 report, f"{', '.join(removal.pool_disks)}: kvmha pool prune deletes the data after 7 days ({back})"
             )

@@ -31,6 +31,8 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     target = target_of(args)
     if (args.report is not None or args.measure_disks) and not args.copy_disks:
         raise UserError("--report and --measure-disks only work with --copy-disks (add that option)")
+    if args.cut_power and not (args.cold or args.copy_disks):
+        raise UserError("--cut-power only works with --cold or --copy-disks (add one of them)")
     if args.report is not None:
         check_report_path(args.report)
     request = manual_move.MoveRequest(
@@ -43,6 +45,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         measures_path=args.measure_path,
         measures_disks=args.measure_disks,
         is_dry_run=args.dry_run,
+        cuts_power=args.cut_power,
     )
     code = manual_move.move_guest(host, request, TerminalOperator(args, host))
     if args.dry_run and not args.json:

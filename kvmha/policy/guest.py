@@ -44,6 +44,9 @@ if TYPE_CHECKING:
 NO_ROOM_MARK = "kvmha-pool:paused"
 """In the metadata of a guest that is paused for a thin ``pool``, with the ``free`` blocks of its tight ``part``."""
 
+SHUTDOWN_MARK = "kvmha-stop:shutdown"
+"""In the metadata of a guest that a command shuts down, with the ``step`` that this has reached."""
+
 GUEST_MARK = "kvmha-guest:resource"
 """The element of a domain's metadata that names the resource whose guest it is, from its first move on."""
 

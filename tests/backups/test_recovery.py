@@ -123,7 +123,7 @@ def test_a_new_cluster_gets_all_guests_back_and_goes_on_with_their_backups(site)
     site.add("articles", "prefers=n1 apart_from=books")
     site.add("outdated")
     site.kvmha("backup run outdated articles")
-    site.kvmha("guest remove outdated")
+    site.kvmha("guest remove outdated --confirm outdated")
     site.kvmha("guest stop articles")
     site.kvmha("guest set books memory=48")
     site.add("new1", "--stopped")
@@ -168,7 +168,7 @@ def test_a_second_guest_has_the_old_data_and_does_not_answer_for_the_first(site)
 
     # The disk of b returns to its own pool.
     site.kvmha("backup run b")
-    site.kvmha("guest remove b")
+    site.kvmha("guest remove b --confirm b")
     assert "--add adds it" in site.kvmha("backup restore b --confirm b", code=2)
     assert "not confirmed" in site.kvmha("backup restore b --add", code=2)
     assert site.kvmha("backup restore b --add --confirm b --json")["disks"]["vda"].startswith(f"{FOLDER}/two/")
@@ -287,7 +287,7 @@ def test_a_guest_that_the_new_cluster_has_from_the_old_description_is_not_taken_
         in site.kvmha(ALL, code=1)
     )
     assert site.state() == before
-    site.kvmha("guest remove phoenix")
+    site.kvmha("guest remove phoenix --confirm phoenix")
     assert "phoenix: restored, running on n1" in site.kvmha(ALL)
 
 
@@ -302,7 +302,7 @@ def test_a_guest_comes_back_from_a_backup_of_the_first_format(site):
     site.kvmha("backup run web1")
     # The agent would see the web1 of a lab on this machine.
     site.kvmha("guest rename web1 phoenix")
-    site.kvmha("guest remove phoenix")
+    site.kvmha("guest remove phoenix --confirm phoenix")
     assert "phoenix: restored, running on n1" in site.kvmha(
         "backup restore phoenix --add --confirm phoenix options.force_stop=true"
     )

@@ -144,7 +144,7 @@ def _count_logins(lab: Lab) -> int:
 def _remove_guests(lab: Lab) -> None:
     """Remove the guests with the records of their disks, so that each round finds the same cluster."""
     for name in ("new2", "new1"):
-        lab.run("n1", "kvmha", "guest", "remove", name, timeout=300, ok=(0, 2))
+        lab.run("n1", "kvmha", "guest", "remove", name, "--confirm", name, timeout=300, ok=(0, 2))
     if pool_disks.BLOCK in lab.run("n1", *cib.query_argv(), timeout=60).out:
         block = f'<cluster_property_set id="{pool_disks.BLOCK}"/>'
         lab.run("n1", "cibadmin", "--delete", "--xml-text", block, timeout=60)

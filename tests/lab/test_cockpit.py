@@ -257,7 +257,7 @@ def test_5_a_guest_is_created_from_an_image_cloned_and_removed(cluster, page):
     page.fill(confirm="new1")
     page.find(".answer", "Dry run")
     assert not page.find("footer [type=submit]").is_enabled()
-    page.act("kvmha guest remove new2", confirm="new2")
+    page.act("kvmha guest remove new2 --confirm new2", confirm="new2")
     assert cluster.settled().keys() & {"new1", "new2"} == {"new1"}
 
 

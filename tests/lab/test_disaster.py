@@ -65,7 +65,7 @@ def run_old_cluster(lab, checkout):
         lab.write_file("n1", f"/root/{name}.xml", xml)
         run(lab, "n1", f"kvmha guest add {name}.xml options.force_stop=true {fields}")
     run(lab, "n2", f"printf kept | dd of={find_nvram(lab)} bs=1 seek={VARIABLE_AT} conv=notrunc")
-    run(lab, "n1", "kvmha backup run old1 test1 && kvmha guest remove old1 && kvmha guest stop test1")
+    run(lab, "n1", "kvmha backup run old1 test1 && kvmha guest remove old1 --confirm old1 && kvmha guest stop test1")
     run(lab, "n1", "kvmha backup run web1 crm1")
     return describe_guests(lab), read_tpm(lab)
 

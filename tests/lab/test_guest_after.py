@@ -37,7 +37,7 @@ def pair(cluster):
         yield
     finally:
         for name in sorted(cluster.guest_nodes("n1").keys() & {DB, APP, RENAMED, NEW}):
-            kvmha(cluster, "n1", "remove", name)
+            kvmha(cluster, "n1", "remove", name, "--confirm", name)
         for node in filter(cluster.lab.leader, cluster.nodes):
             cluster.run(node, "rm", "-f", PROBE, ANSWERS, "/root/after.xml")
 
@@ -145,7 +145,7 @@ def test_what_happens_to_a_guest_while_it_waits(cluster):
     kvmha(cluster, "n1", "rename", DB, RENAMED)
     assert f'id="{APP}-after-{RENAMED}"' in cluster.run("n1", "cibadmin", "--query").out
     before = pids(cluster, APP)
-    kvmha(cluster, "n1", "remove", RENAMED)
+    kvmha(cluster, "n1", "remove", RENAMED, "--confirm", RENAMED)
     left = cluster.run("n1", "cibadmin", "--query", "--scope", "configuration").out
     assert ("-after" in left, pids(cluster, APP), failures(cluster)) == (False, before, [])
 

@@ -48,7 +48,7 @@ def added(cluster):
     done = kvmha(cluster, "n1", "add", "/root/shop1.xml", "prefers=n2", "--json")
     yield json.loads(done.out)
     if NEW in cluster.guest_nodes():
-        kvmha(cluster, "n1", "remove", NEW)
+        kvmha(cluster, "n1", "remove", NEW, "--confirm", NEW)
 
 
 @pytest.mark.slow(rare="a power cut between a change of a definition and the next start")
@@ -71,7 +71,7 @@ def test_a_domain_of_libvirt_is_taken_over_while_it_runs(cluster):
     kvmha(cluster, "n1", "add", NEW)
     assert pids(cluster, NEW) == before
     assert not cluster.run("n1", "ls", "/etc/libvirt/qemu").out.count(f"{NEW}.xml")
-    removed = json.loads(kvmha(cluster, "n3", "remove", NEW, "--json").out)
+    removed = json.loads(kvmha(cluster, "n3", "remove", NEW, "--confirm", NEW, "--json").out)
     assert pids(cluster, NEW) == {}
     assert "<uuid>" in cluster.run("n3", "cat", removed["definition"]).out
 

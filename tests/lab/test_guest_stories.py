@@ -36,7 +36,7 @@ def guest(lab):
     cluster.run("n1", "sh", "-c", f"cat > {FILE}", given=new_definition(cluster))
     kvmha(cluster, "n1", "add", FILE)
     yield
-    kvmha(cluster, "n1", "remove", NEW)
+    kvmha(cluster, "n1", "remove", NEW, "--confirm", NEW)
 
 
 @pytest.fixture

@@ -95,7 +95,7 @@ def guests(cluster):
     finally:
         cluster.bring_nodes_back()
         for name in sorted(cluster.guest_nodes("n1").keys() & {SITE, FRONT, BOOKS}):
-            kvmha(cluster, "n1", "remove", name)
+            kvmha(cluster, "n1", "remove", name, "--confirm", name)
         cluster.run("n3", "sh", "-c", f"umount {STORAGE}; rmdir {STORAGE}", ok=None)
         cluster.restore()
 

@@ -152,7 +152,7 @@ def test_a_guest_that_is_added_with_an_unused_disk_ends_its_seven_days(cluster, 
     try:
         assert read_disks(cluster)["old"].unused_since == 0
     finally:
-        kvmha(cluster, "n1", "guest remove old")
+        kvmha(cluster, "n1", "guest remove old --confirm old")
     assert "old-vda: unused, kept until" in kvmha(cluster, "n1", "pool prune").out
     assert files(folder) == {"old"}
 

@@ -127,7 +127,7 @@ def test_a_power_cut_of_the_home_costs_no_more_than_the_quote(sites, work, secon
 def test_a_guest_that_has_moved_for_good_becomes_an_ordinary_one(sites):
     sites.kvmha("b", "site", "switch", OTHER)
     assert "paris still has it" in sites.kvmha("b", "site", "forget", OTHER, code=2).err
-    sites.kvmha("a", "guest", "remove", OTHER)
+    sites.kvmha("a", "guest", "remove", OTHER, "--confirm", OTHER)
     sites.kvmha("b", "site", "forget", OTHER)
     assert OTHER not in sites.kvmha("b", "site", "status", code=None).out
     sites.check_goes_on("b", OTHER, sites.records("a", OTHER))

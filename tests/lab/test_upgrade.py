@@ -49,7 +49,7 @@ def two_versions(cluster, earlier_package):
     yield cluster
     install(cluster, EARLIER_NODE, kvmha_package.find_package(None))
     if NEW in cluster.guest_nodes():
-        cluster.run("n1", "kvmha", "guest", "remove", NEW, timeout=300)
+        cluster.run("n1", "kvmha", "guest", "remove", NEW, "--confirm", NEW, timeout=300)
 
 
 QUESTIONS = (
@@ -85,7 +85,7 @@ def test_a_node_works_with_one_of_another_version(two_versions, node, other):
         assert list(pids(cluster, NEW)) == [target]
     kvmha(f"drain {other}")
     kvmha(f"undrain {other}")
-    kvmha(f"guest remove {NEW}")
+    kvmha(f"guest remove {NEW} --confirm {NEW}")
     assert cluster.is_well()
     for line, done in answers.items():
         assert (line, done.rc in (0, 1), [word for word in SILENCE if word in done.out + done.err]) == (line, True, [])

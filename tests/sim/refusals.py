@@ -82,7 +82,7 @@ def replace_by_namesake(world, name):
     files = world.nodes["n1"].files
     path = f"/root/{name}.xml"
     world.guests.allow(name, STOP)
-    world.kvmha("n1", f"guest remove {name}", rc=0)
+    world.kvmha("n1", f"guest remove {name} --confirm {name}", rc=0)
     files.put(path, files.read(path).decode().replace("1</uuid>", "2</uuid>"))
     world.kvmha("n1", f"guest add {path}", rc=0)
     world.settle()

@@ -32,7 +32,7 @@ def interrupt(world, node, step):
 
 
 @pytest.mark.parametrize(
-    ("node", "step", "words"), [("n2", "shutdownFlags", "runs on n2: aborted"), ("n3", "createXML", "started on n3")]
+    ("node", "step", "words"), [("n2", "destroy", "runs on n2: aborted"), ("n3", "createXML", "started on n3")]
 )
 def test_it_starts_on_the_source_unless_the_target_is_starting_it(node, step, words):
     place, boots, out = interrupt(clusters.three_nodes(), node, step)

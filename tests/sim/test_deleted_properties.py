@@ -57,7 +57,7 @@ def test_a_move_and_a_removal_that_no_timer_has_seen_count():
     timers.stop(world)
     world.kvmha("n1", "disk move db1 vda one", rc=0)
     world.guests.allow("web1", STOP)
-    world.kvmha("n1", "guest remove web1", rc=0)
+    world.kvmha("n1", "guest remove web1 --confirm web1", rc=0)
     before = read_stored(world)
     delete_properties(world)
     lose(world, "n2")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from tests.sim import clusters, faults, invariants
+from tests.sim.guests import END
 from tests.sim.moments import held
 from tests.sim.tools.packages import KERNEL
 from tests.sim.verbs.guests import IMPORT, SOURCE, libvirts_guest, to_import
@@ -33,11 +34,12 @@ def test_a_guest_that_cannot_migrate_live_is_not_shut_down_unasked():
 
 def test_a_guest_that_the_cluster_does_not_stop_is_not_removed():
     world = clusters.three_nodes()
-    with held(world, "guest remove db1", "cibadmin --patch") as command:
+    world.guests.allow("db1", END)
+    with held(world, "guest remove db1 --confirm db1", "cibadmin --patch") as command:
         unmanage(world, "db1")
     done = command.done
     assert list_guests(world) == {"web1": True, "db1": True}
-    assert done.rc == 2
+    assert done.rc == 1
     assert "not managed" in done.err
 
 

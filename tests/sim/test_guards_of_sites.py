@@ -49,7 +49,7 @@ def test_a_switch_does_not_stop_another_guest_that_has_the_name_of_the_replica()
     world.guests.allow("web1", STOP)
     files = world.nodes["n1"].files
     uuid = read_replica(world).uuid
-    expect(world, "n1", "guest remove web1")
+    expect(world, "n1", "guest remove web1 --confirm web1")
     files.put("/root/web1.xml", files.read("/root/web1.xml").decode().replace(uuid, f"{uuid[:-1]}2"))
     expect(world, "n1", "guest add /root/web1.xml")
     assert "is a different guest at demo" in world.kvmha("b1", "site switch web1", rc=2).err

@@ -61,7 +61,7 @@ def test_a_guest_comes_in_one_transaction_and_goes_with_its_definition_in_a_file
     files = world.nodes["n1"].files
     disk = f"{clusters.SHARED}/new1."
     files.put(f"{disk}snapshot", files.get(f"{disk}qcow2"))
-    with held(world, "guest remove new1", PATCH, "crm_resource --wait") as removal:
+    with held(world, "guest remove new1 --confirm new1", PATCH, "crm_resource --wait") as removal:
         # As the stop of a guest does whose disk has moved.
         stored = read_stored(world)
         moved = stored["new1"].replace(xml=stored["new1"].xml.replace(f"{disk}qcow2", f"{disk}snapshot"))

@@ -208,11 +208,11 @@ def test_the_disk_of_a_pool_follows_a_renaming_and_has_its_seven_days_while_its_
     states = record(world, describe)
     for line in ("guest stop new1", "guest rename new1 shop"):
         world.kvmha("n1", line, rc=0)
-    out = world.kvmha("n1", "guest remove shop", rc=0).out
+    out = world.kvmha("n1", "guest remove shop --confirm shop", rc=0).out
     assert f"new1-vda: kvmha pool prune deletes the data after 7 days (until then, kvmha guest add {path}" in out
     world.kvmha("n1", f"guest add {path} --stopped", rc=0)
     assert states == [("new1", True, False), ("shop", True, False), ("shop", False, True), ("shop", True, False)]
-    run_both(world, "guest remove shop")
+    run_both(world, "guest remove shop --confirm shop")
 
 
 def test_a_guest_of_a_file_keeps_the_file_and_its_domain_whatever_an_interrupted_run_left():
@@ -223,7 +223,10 @@ def test_a_guest_of_a_file_keeps_the_file_and_its_domain_whatever_an_interrupted
     stored = read_stored(world)
     left = read_stored(with_files())["db1"]
     edit_cib(world, lambda root: guest_definitions.write(root, {**stored, "shop": left}))
-    assert f"shop: removed; its definition is in {CONFIG}" in world.kvmha("n1", "guest remove shop", rc=0).out
+    assert (
+        f"shop: removed; its definition is in {CONFIG}"
+        in world.kvmha("n1", "guest remove shop --confirm shop", rc=0).out
+    )
     assert (read_stored(world), world.nodes["n1"].files.find("/var/lib/kvmha/guests/shop.xml")) == (stored, None)
 
 
@@ -243,6 +246,6 @@ def test_a_removal_that_is_interrupted_or_fails_lifts_its_own_stop_and_not_that_
         return process.origin.send_signal(number) if number else True
 
     world.on_step = interrupt
-    assert world.kvmha("n1", "guest remove db1").rc > 0
+    assert world.kvmha("n1", "guest remove db1 --confirm db1").rc > 0
     world.settle()
     assert (find_defined(world, "db1").is_kept_stopped, not find_qemu(world, "db1")) == (bool(note), bool(note))

@@ -34,7 +34,11 @@ def test_a_guest_that_is_being_made_is_nobody_elses_and_not_called_unfinished():
     line = f"guest create new1 {NEW} disk={clusters.SHARED}/own.qcow2 image={IMAGE}"
     with held(world, line, COPY) as command:
         assert "never finished" not in world.kvmha("n1", "guest list", rc=0).err
-        for node, other in (("n2", line), ("n1", "guest add /root/new1.xml"), ("n1", "guest remove new1")):
+        for node, other in (
+            ("n2", line),
+            ("n1", "guest add /root/new1.xml"),
+            ("n1", "guest remove new1 --confirm new1"),
+        ):
             assert "guest create by root on n1" in world.kvmha(node, other, rc=2).err
     assert command.done.rc == 0
 
@@ -43,6 +47,6 @@ def test_the_origin_of_a_clone_can_be_stopped_and_not_removed():
     world = with_files()
     world.guests.allow("web1", STOP)
     with held(world, "guest clone web1 new1", COPY):
-        assert "guest clone by root on n1" in world.kvmha("n2", "guest remove web1", rc=2).err
+        assert "guest clone by root on n1" in world.kvmha("n2", "guest remove web1 --confirm web1", rc=2).err
         world.kvmha("n2", "guest stop web1", rc=0)
     assert not find_defined(world, "new1")

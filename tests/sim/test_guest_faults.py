@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim import clusters, faults, invariants
+from tests.sim import clusters, faults, invariants, pace
 from tests.sim.guests import STOP
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.verbs.guests import CONFIG, from_files
@@ -52,9 +52,14 @@ def test_a_file_that_only_some_nodes_get_is_a_failure_and_no_refusal():
 
 
 def test_a_removal_that_loses_quorum_during_the_stop_is_a_failure_and_no_refusal():
-    world = clusters.three_nodes()
+    world = pace.slow_down(clusters.three_nodes(), "fencing_s")
     world.guests.allow("db1", STOP)
-    at_step(world, "shutdownFlags db1", lambda: faults.inject(world, faults.CUT, world.nodes["n1"], None))
-    errors = world.kvmha("n1", "guest remove db1", rc=1).err
+
+    def cut_off():
+        faults.inject(world, faults.CUT, world.nodes["n1"], None)
+        world.sleep(3)
+
+    at_step(world, "destroy db1", cut_off)
+    errors = world.kvmha("n1", "guest remove db1 --confirm db1", rc=1).err
     assert "db1" not in invariants.find_places(world)
     assert "db1: not removed, and may be stopped" in errors

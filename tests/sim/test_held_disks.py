@@ -220,7 +220,7 @@ def test_a_stale_replica_stays_excluded_until_its_disk_is_deleted():
     kvmha(world, "n1", "guest stop web1")
     world.settle()
     assert "run the command on n1" in world.kvmha("n2", RESTORE, rc=2).err
-    kvmha(world, "n1", "guest remove web1")
+    kvmha(world, "n1", "guest remove web1 --confirm web1")
     assert invariants.find_leftovers(world) == [f"drbd-fence-{VDB}-n1-n2"]
     kvmha(world, "n1", f"pool prune {VDB} --now --confirm {VDB}")
     assert not invariants.find_leftovers(world)

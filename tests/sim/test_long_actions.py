@@ -46,7 +46,7 @@ def set_role(world, resource, role):
 def begin_slow_stop(world):
     pace.slow_down(world, "shutdown_s")
     world.guests.allow("web1", STOP)
-    world.start("n1", "kvmha", "guest", "stop", "web1")
+    set_role(world, "web1", "Stopped")
     world.sleep(10)
 
 

@@ -55,7 +55,7 @@ ALWAYS = {
     f"guest edit db1 {clusters.SHARED}/second.xml": (DROP,),
     "guest undo db1 --revision 1": (DROP,),
     "guest clone db1 db2": (),
-    "guest remove db1": (STOP,),
+    "guest remove db1 --confirm db1": (STOP,),
     "backup run db1": (),
     "snapshot create db1": (),
     "snapshot remove db1 ID": (),

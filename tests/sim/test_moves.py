@@ -213,7 +213,7 @@ def interrupt_cold_move(world, step):
 
 def test_a_guest_that_is_shut_down_for_its_move_is_started_where_it_was():
     world = clusters.three_nodes()
-    done = interrupt_cold_move(world, "on n1: shutdownFlags")
+    done = interrupt_cold_move(world, "on n1: destroy")
     assert "web1: not migrated, runs on n1: aborted by the operator\n" in done.out
     assert "boots on n3" not in world.story()
     check_places(world)

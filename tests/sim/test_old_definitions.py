@@ -61,7 +61,7 @@ def number_used_again():
     world = after_deletion()
     forget_deleted_numbers(world)
     world.kvmha("n1", f"guest create pay {NEW}", rc=0)
-    world.kvmha("n1", "guest remove pay", rc=0)
+    world.kvmha("n1", "guest remove pay --confirm pay", rc=0)
     world.settle()
     return world
 
@@ -78,7 +78,7 @@ def test_the_disk_of_a_removed_guest_goes_to_no_other(way):
     world = number_used_again()
     files = world.nodes["n1"].files
     if way in ("add", "apply"):
-        world.kvmha("n1", "guest remove shop", rc=0)
+        world.kvmha("n1", "guest remove shop --confirm shop", rc=0)
     files.put("/root/new.yaml", files.read("/root/cluster.yaml") + b"guests: [{name: shop, definition: old.xml}]\n")
     line = {
         "undo": "guest undo shop", "edit": "guest edit shop /root/old.xml", "add": "guest add /root/old.xml",
@@ -95,11 +95,11 @@ def test_the_disk_of_a_removed_guest_goes_to_no_other(way):
 def test_a_guest_of_the_same_name_is_another_guest():
     world = after_deletion()
     put_definition(world, "shop", "/root/old.xml")
-    world.kvmha("n1", "guest remove shop", rc=0)
+    world.kvmha("n1", "guest remove shop --confirm shop", rc=0)
     prune(world)
     forget_deleted_numbers(world)
     world.kvmha("n1", f"guest create shop {NEW}", rc=0)
-    world.kvmha("n1", "guest remove shop", rc=0)
+    world.kvmha("n1", "guest remove shop --confirm shop", rc=0)
     assert "with the data of another guest of that name" in world.kvmha("n1", "guest add /root/old.xml", rc=2).err
     world.kvmha("n1", "guest add /root/old.xml --stopped --override", rc=0)
     world.kvmha("n1", "guest set shop memory=256", rc=0)

@@ -255,6 +255,7 @@ def test_a_guest_whose_stop_takes_too_long_is_not_said_to_be_stopped(monkeypatch
     world.guests.allow("db1", STOP, END)
     world.part(Habits).ignore_power_button.add("db1")
     monkeypatch.setattr(power.GuestPower, "_wait_while_stopping", wait_briefly)
+    set_role(world, "db1", "Stopped")
     assert "the cluster has not stopped it" in world.kvmha("n1", "guest stop db1", rc=1).err
     assert find_qemu(world, "db1")
     world.settle()

@@ -272,7 +272,7 @@ def test_a_guest_that_is_enabled_at_home_during_its_final_backup_is_not_switched
 def test_the_newest_data_of_a_guest_that_the_standby_has_removed_are_not_given_up():
     world = switched()
     world.guests.allow("web1", STOP)
-    expect(world, "b1", "guest remove web1")
+    expect(world, "b1", "guest remove web1 --confirm web1")
     first, _records = sites.read_backups(world, STANDBY)[0]
     assert_refused(world, f"{SWITCH} --id {first.id}", "its newest data cannot be backed up", node="b1")
     assert_refused(world, BACK, "has run at lyon, and is no longer a guest there", node="b1")

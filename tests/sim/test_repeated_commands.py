@@ -48,7 +48,7 @@ def test_an_import_is_repeated_only_with_its_arguments_and_its_source():
     assert "has not passed --try" in world.kvmha("n1", f"{IMPORT} --try", rc=2).err
     touch(world, SOURCE)
     assert "its source has changed since (to replace it and lose all that it has" in world.kvmha("n1", IMPORT, rc=2).err
-    world.kvmha("n1", "guest remove old1", rc=0)
+    world.kvmha("n1", "guest remove old1 --confirm old1", rc=0)
     world.kvmha("n1", IMPORT, rc=0)
     assert "exists already, made by" in world.kvmha("n1", IMPORT, rc=0).out
 
@@ -127,7 +127,7 @@ def test_a_guest_that_was_added_from_one_backup_is_not_taken_for_that_of_another
     world.guests.allow("web1", STOP, REWIND)
     line = "backup restore web1 --add --stopped --confirm web1"
     first = next(iter(backups.read_backups(world, "web1")))
-    backups.run(world, "guest remove web1", line, line)
+    backups.run(world, "guest remove web1 --confirm web1", line, line)
     assert "with other arguments" in world.kvmha("n1", f"{line} --id {first}", rc=2).err
 
 

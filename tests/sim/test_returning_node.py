@@ -33,7 +33,7 @@ def test_changes_of_a_node_that_was_cut_off_do_not_return_with_it():
 def test_a_command_whose_last_change_is_made_in_the_smaller_part_does_not_end_well():
     world = clusters.three_nodes()
     world.guests.allow("db1", STOP, END)
-    with held(world, "guest remove db1", "cibadmin --patch", "cibadmin --patch") as command:
+    with held(world, "guest remove db1 --confirm db1", "cibadmin --patch", "cibadmin --patch") as command:
         faults.inject(world, faults.CUT, world.nodes["n1"], None)
     assert command.done.rc == 1
     assert "its last change may be lost" in command.done.err

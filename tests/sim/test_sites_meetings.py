@@ -96,7 +96,7 @@ def test_what_a_guest_has_written_after_a_broken_switch_is_no_damage_once_it_is_
     world.watchers.remove(sites.check_replicas)
     world.guests.allow(GUEST, STOP, END)
     write(world, STANDBY)
-    for removal in ("guest stop web1", "guest remove web1"):
+    for removal in ("guest stop web1", "guest remove web1 --confirm web1"):
         expect(world, "b1", removal)
     assert "repaired" not in expect(world, "b1", line).out
     assert sites.find_sites(world, GUEST) == [STANDBY]
@@ -134,7 +134,7 @@ def test_a_guest_with_a_new_disk_is_started_again_after_a_way_back_that_broke_at
 @RARE
 def test_a_guest_that_was_removed_at_the_standby_does_not_run_there():
     world = away()
-    expect(world, "b1", "guest remove web1")
+    expect(world, "b1", "guest remove web1 --confirm web1")
     assert "kvmha site switch web1 adds it again" in world.kvmha("b1", "site status", rc=1).out
     for line in (SWITCH, "site status"):
         expect(world, "b1", line)
@@ -275,7 +275,7 @@ def test_a_guest_that_an_attacker_has_removed_comes_back_to_the_rebuilt_home():
     world.watchers = []
     clusters.add_guest(world, "n1", "web2", "qcow2")
     world.guests.allow(GUEST, STOP, END, REWIND)
-    for line in ("guest stop web1", "guest remove web1", "backup run web2"):
+    for line in ("guest stop web1", "guest remove web1 --confirm web1", "backup run web2"):
         expect(world, "n1", line)
     expect(world, "b1", "site pull")
     sites.lose(world, HOME)

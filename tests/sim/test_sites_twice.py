@@ -167,7 +167,7 @@ def test_the_standby_finds_it_out_by_itself_and_a_removal_at_home_ends_it():
     assert json.loads(world.kvmha("b1", "site status --json", rc=1).out)["twice"] == [GUEST]
     assert len(list_alerts(world, STANDBY)) == 1
     world.kvmha("n1", "site watch", rc=1)
-    for line in ("guest remove web1", "site watch", "site status"):
+    for line in ("guest remove web1 --confirm web1", "site watch", "site status"):
         expect(world, "n1", line)
     expect(world, "b1", "site status")
 
@@ -444,7 +444,7 @@ def test_the_homes_own_data_can_be_had_after_a_way_back_has_overwritten_them():
 @pytest.mark.parametrize(("is_cut", "why"), [(False, "lyon has taken it"), (True, "the standby site may run it")])
 def test_a_restore_leaves_a_guest_stopped_that_the_standby_may_run(is_cut, why):
     world = away()
-    expect(world, "n1", "guest remove web1")
+    expect(world, "n1", "guest remove web1 --confirm web1")
     # As on new hosts, which have heard nothing yet.
     for name in sites.NODES[HOME]:
         world.run(name, "rm", "-f", "/var/lib/kvmha/site/watch.json")

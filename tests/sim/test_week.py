@@ -277,7 +277,7 @@ def test_clones_share_their_blocks_on_a_new_host_and_the_pool_warns_that_they_ma
 
 def test_a_host_with_too_small_a_pool_gets_what_fits_by_priority():
     world = with_clones()
-    run(world, "guest remove c1", "guest remove c2", "guest set idle priority=50")
+    run(world, "guest remove c1 --confirm c1", "guest remove c2 --confirm c2", "guest set idle priority=50")
     replace_disks(world, 160)
     refused = world.kvmha("n1", "pool repair n2", rc=1).err
     assert "n2 has no free space for base-vda, c1-vda, c2-vda" in refused

@@ -61,7 +61,7 @@ def furnish(folder):
 def clear_away(place, animal):
     """Remove a guest under each name that it may have, and its copies."""
     for end in ("", "-new", "-copy", "-old", "-first", "-imported", "-new-imported"):
-        place.kvmha(("guest", "remove", animal.name + end), None, {})
+        place.kvmha(("guest", "remove", animal.name + end, "--confirm", animal.name + end), None, {})
 
 
 def read_addresses(domain):
@@ -333,7 +333,7 @@ class Keeper(Copies, Devices, Restores):
         self.sh("touch answers")
         self.place.monitor(self.name)
         self.sh(f"for _ in $(seq 100); do {state} | grep -q unpaused && exit; sleep 0.3; done; exit 1")
-        self.kvmha("guest", "remove", first)
+        self.kvmha("guest", "remove", first, "--confirm", first)
         self.write()
 
     def rename(self):
@@ -353,7 +353,7 @@ class Keeper(Copies, Devices, Restores):
 
     def remove(self):
         node = self.place.where(self.name)
-        self.kvmha("guest", "remove", self.name)
+        self.kvmha("guest", "remove", self.name, "--confirm", self.name)
         assert self.domain.strip("'") not in self.place.sh("virsh list --all --name", node).splitlines()
         assert f"name: {self.name}," not in self.kvmha("cluster", "show").out
 

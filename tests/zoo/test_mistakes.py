@@ -45,7 +45,7 @@ def xml(node):
     """The definition of shop7, with a new disk. The guest is removed afterwards."""
     node.sh("qemu-img convert -O qcow2 boot.raw shop7.qcow2")
     yield definition("shop7", f"{FOLDER}/shop7.qcow2")
-    node.kvmha(("guest", "remove", "shop7"))
+    node.kvmha(("guest", "remove", "shop7", "--confirm", "shop7"))
 
 
 @pytest.fixture
@@ -168,7 +168,7 @@ def test_an_encrypted_guest_starts_again_after_an_external_snapshot(node):
         keeper.backup()
         node.start("luks")
     finally:
-        node.kvmha(("guest", "remove", "luks"))
+        node.kvmha(("guest", "remove", "luks", "--confirm", "luks"))
         node.sh("rm -f top.qcow2")
 
 
@@ -189,7 +189,7 @@ def test_encrypted_bytes_of_an_older_backup_are_not_written_through_the_key(node
         assert "has the encrypted bytes of vda" in kvmha(node, "backup", "restore", "luks", "--confirm", "luks", code=2)
         assert (node.folder / "luks.img").read_bytes() == before
     finally:
-        node.kvmha(("guest", "remove", "luks"))
+        node.kvmha(("guest", "remove", "luks", "--confirm", "luks"))
 
 
 def test_a_raw_disk_is_as_large_as_its_file_whatever_its_guest_has_written(node):
@@ -209,7 +209,7 @@ def test_a_header_that_another_guest_has_written_does_not_keep_a_guest_from_its_
         node.sh("qemu-io -c 'write -q 0 512' other.img; touch -d +1hour other.img")
         node.start("shop7")
     finally:
-        node.kvmha(("guest", "remove", "other"))
+        node.kvmha(("guest", "remove", "other", "--confirm", "other"))
         node.sh("rm other.img")
 
 

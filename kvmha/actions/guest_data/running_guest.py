@@ -11,6 +11,7 @@ from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain.definition import parse_domain
 from kvmha.tools.libvirt import LibvirtError, domain_log
+from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -61,6 +62,14 @@ class RunningGuest:
             # It may have ended by itself just now.
             if libvirt.number(self._identity) is not None:
                 raise
+
+    def is_shutting_down(self) -> bool:
+        """Tell whether a command has asked it to shut down; not if libvirt does not answer."""
+        try:
+            xml = libvirt_access.connect(self._host, self._uri).live_definition(self._identity)
+        except CommandError:
+            return False
+        return bool(qemu_process.parse_shutdown_mark(xml or ""))
 
     def abort_migration(self) -> None:
         """Have libvirt give up a migration from this node, if there is one. Raises CommandError."""

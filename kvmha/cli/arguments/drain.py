@@ -20,6 +20,7 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("node", metavar="NODE")
     parser.add_argument("--cold", action="store_true", help="shut down guests that cannot migrate live")
+    parser.add_argument("--cut-power", action="store_true", help="cut the power of guests instead of a shutdown")
     add_override(parser, "drain the node although that is refused; guests that no node can take are stopped")
     parser.add_argument("--no-probe", action="store_true", help="do not measure how fast each guest writes")
     add_change_options(parser)

@@ -66,10 +66,12 @@ def add(subparsers: Any) -> None:
     gone = verbs.add_parser(
         "remove",
         help="stop a guest, and remove it from the cluster",
-        description="Stop a guest, remove it from the cluster, and keep its definition in a file. Its disks stay; "
-        "kvmha pool prune deletes those of pools after seven days.",
+        description="Stop a guest, remove it from the cluster, and keep its definition in a file. If it runs, you are "
+        "asked for its name. Its disks stay; kvmha pool prune deletes those of pools after seven days.",
     )
     gone.add_argument("guest", metavar="GUEST")
+    gone.add_argument("--confirm", metavar="GUEST", help="the guest's name again: remove it although it runs")
+    gone.add_argument("--force", action="store_true", help="cut its power at once, without waiting for it")
     gone.set_defaults(verb="remove", override=False)
     daily = (*_add_power(verbs), _add_rename(verbs))
     _add_pause(verbs)
@@ -98,8 +100,8 @@ def _add_power(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
     stopper = verbs.add_parser(
         "stop",
         help="shut a guest down, and keep it stopped",
-        description="Shut a guest down, and wait for its end. If it takes longer than its stop may, its power is "
-        "cut. It stays stopped until kvmha guest start.",
+        description="Shut a guest down, and wait for its end. It stays stopped until kvmha guest start. "
+        "Exit code 1: it has not shut down in time, and runs on.",
     )
     restarter = verbs.add_parser(
         "restart",

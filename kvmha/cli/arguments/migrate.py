@@ -26,6 +26,7 @@ def add(subparsers: Any) -> None:
         action="store_true",
         help="like --cold, and copy the disks that are files of its node to the target",
     )
+    parser.add_argument("--cut-power", action="store_true", help="with either: cut its power, without a shutdown")
     parser.add_argument("--report", metavar="FILE", help="with --copy-disks: write a page of HTML with the checksums")
     parser.add_argument(
         "--measure-disks",

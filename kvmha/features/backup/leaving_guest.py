@@ -17,7 +17,7 @@ from kvmha.ocf import state_file
 from kvmha.policy.guest_state import AWAKE, SHUT_DOWN_FILE
 from kvmha.remedy import about
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.libvirt.kept_shutdown import KeptShutdown
+from kvmha.tools.libvirt.kept_shutdown import GONE, LATE, KeptShutdown
 from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
@@ -26,9 +26,6 @@ if TYPE_CHECKING:
     from kvmha.actions.command_frame.progress import Say
     from kvmha.host import Host
     from kvmha.policy.guest import GuestIdentity
-
-BUTTON_INTERVAL = 5.0
-"""Seconds between two presses of the power button: a guest in its early boot misses the first."""
 
 CALL_LIMIT = 120.0
 
@@ -68,28 +65,19 @@ class LeavingGuest:
             raise
 
     def _shut_down(self, timeout_s: float, asks_agent: bool) -> None:
-        host = self._host
-        libvirt = self._libvirt
-        identity = self._identity
         self.refuse_asleep()
         # A killed command may have left it paused, without proof that it was shut down.
         self.resume()
-        number = libvirt.number(identity)
-        deadline = host.now() + timeout_s
         # From here on a pause is ours.
         self._note(requests="")
-        with libvirt.pausing_after_shutdown(identity) as is_paused_within:
-            libvirt.press_button_to_reboot(identity)
-            if asks_agent and has_agent(libvirt, identity):
-                libvirt.request_power_down(identity)
-            while not is_paused_within(min(BUTTON_INTERVAL, max(deadline - host.now(), 0.0))):
-                if libvirt.number(identity) != number:
-                    raise ViewError(self._name, "was stopped or moved during its shutdown (run the command again)")
-                if host.now() >= deadline:
-                    remedy = "it runs on, and boots again if it shuts down later; stop it, and run the command again"
-                    raise ViewError(self._name, f"has not shut down within {timeout_s:.0f} s ({remedy})")
-                libvirt.press_button_to_reboot(identity)
-            self._note(requests=self._count_requests())
+        asks_agent = asks_agent and has_agent(self._libvirt, self._identity)
+        outcome = self._libvirt.shut_down_and_pause(self._identity, timeout_s, asks_agent=asks_agent)
+        if outcome == GONE:
+            raise ViewError(self._name, "was stopped or moved during its shutdown (run the command again)")
+        if outcome == LATE:
+            remedy = "it runs on, and boots again if it shuts down later; stop it, and run the command again"
+            raise ViewError(self._name, f"has not shut down within {timeout_s:.0f} s ({remedy})")
+        self._note(requests=self._count_requests())
 
     def _note(self, *, requests: str) -> None:
         state = qemu_process.read_status(self._host, self._identity)

@@ -161,7 +161,7 @@ def _wait_for_end(
     asked_at = host.now()
     for _ in host.poll(timeout_s, POLL_S):
         ending, node = listeners.take_ending()
-        if ending and not _is_being_stopped(host, name):
+        if ending and not _is_being_stopped(host, name, node):
             if ending == guest_events.POWER_OFF or is_stopped:
                 # At once: the next monitor would count a failure, and start the guest again.
                 cib.apply_edit(host, functools.partial(_order_stop, name))
@@ -188,8 +188,10 @@ def _order_stop(name: str, root: cib.Element) -> None:
     target_role.write(root, name, target_role.STOPPED)
 
 
-def _is_being_stopped(host: Host, name: str) -> bool:
-    """Tell whether the guest has ended because the cluster has pressed its power button. Raises CommandError."""
+def _is_being_stopped(host: Host, name: str, node: str) -> bool:
+    """Tell whether the guest has ended because its power button was pressed. Raises CommandError."""
+    if RunningGuest(host, cib.query_document(host).records, name, node).is_shutting_down():
+        return True
     seen = safety.query_status(host).resource(name)
     live = cib.query_document(host).records
     if seen is None or seen.pending == power.STOPPING or target_role.is_stopped(live, change.find_guest(live, name)):

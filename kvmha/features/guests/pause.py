@@ -11,6 +11,7 @@ from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.change import find_guest
 from kvmha.actions.guest_config.guest_store import query_cluster
+from kvmha.actions.guest_data.guest_shutdown import RESUMABLE
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.errors import UserError
 from kvmha.features.guests.run_states import gather_run_states
@@ -26,9 +27,6 @@ from kvmha.tools.qemu import qemu_process
 if TYPE_CHECKING:
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.host import Host
-
-RESUMABLE = ("user", "from snapshot", "ioerror")
-"""libvirt's reasons for a pause that a person may end. The others belong to an operation, or to a failure."""
 
 
 class PauseChange(Record):
@@ -56,7 +54,7 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         if guest.seen.state not in guest_state.AWAKE:
             raise UserError(about(name, f"is {run_state.describe_state(guest.seen)} (expected a guest that runs)"))
         if guest.params.get("on_paused") == guest_state.FAILED:
-            remedy = "run " + advise(f"kvmha guest set {name} on_paused=degraded") + " first"
+            remedy = "run " + advise(f"kvmha guest set {name} options.on_paused=degraded") + " first"
             raise UserError(about(name, "not paused: with on_paused=failed the cluster would restart it"), remedy)
         if guest.as_node:
             raise UserError(
@@ -65,6 +63,8 @@ def pause_guest(host: Host, name: str, *, is_dry_run: bool) -> PauseChange:
         if operation.proceed():
             if guest.waits_for_room():
                 guest.libvirt.mark_no_room(guest.identity)
+            if guest.has_shutdown_mark():
+                guest.libvirt.mark_shutdown(guest.identity)
             guest.libvirt.suspend(guest.identity)
     return PauseChange(guest=name, result="paused", node=guest.node)
 
@@ -129,6 +129,10 @@ class _ActiveGuest:
             raise UserError(about(name, f"libvirt on {self.node} does not run it"), "see " + advise("kvmha status"))
         self.identity = domain.identity
         self.seen = domain.seen
+
+    def has_shutdown_mark(self) -> bool:
+        """Tell whether a command that has died was shutting it down, for which kvmha cluster watch would resume it."""
+        return bool(qemu_process.parse_shutdown_mark(self.libvirt.live_definition(self.identity) or ""))
 
     def waits_for_room(self) -> bool:
         """Tell whether kvmha cluster watch has paused it for a full pool, and would resume it."""

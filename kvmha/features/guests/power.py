@@ -1,7 +1,7 @@
 """Start, stop and restart a guest, through the cluster.
 
-Invariant: a guest's power is cut only while the cluster is stopping it. The cluster has ended its monitors by then, so
-the guest's end is no failure, and its agent still proves that it is absent.
+Invariant: a guest's power is cut only with --force, and only while the cluster is stopping it. The cluster has ended
+its monitors by then, so the guest's end is no failure, and its agent still proves that it is absent.
 """
 
 from __future__ import annotations
@@ -16,7 +16,9 @@ from kvmha.actions.guest_config import failures, lost_configurations
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.actions.guest_config.guest_store import START_TIMEOUT_S, claim_guests, query_cluster
-from kvmha.actions.guest_data.running_guest import RunningGuest
+from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
+from kvmha.actions.guest_data.running_guest import SHUTDOWN, RunningGuest
+from kvmha.actions.pools import waiting_writes
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -53,6 +55,8 @@ REMEDIES = {
     "stop": "the cluster goes on stopping it; " + advise("kvmha guest start {guest}", "starts it again"),
     "restart": "the cluster starts it again once it has stopped; see " + advise("kvmha guest list"),
 }
+
+NOT_STOPPED = "the cluster does not stop it, and it boots again if it shuts down; the same command continues"
 
 BAN_S = 60
 """Seconds for which a restart bans its guest at a time: so long it stays stopped at most if the command is killed."""
@@ -123,6 +127,10 @@ def switch_guest(
         return change
 
 
+def _query_ending(running: RunningGuest, shutdowns: Sequence[GuestShutdown]) -> str:
+    return SHUTDOWN if shutdowns and shutdowns[-1].is_down else running.query_ending()
+
+
 class GuestPower:
     """One guest, as a command has found it. Methods raise UserError, CommandError."""
 
@@ -187,9 +195,11 @@ class GuestPower:
         name = self._name
         if self._is_migrating() or self._is_being_moved(self._live.root):
             return self._stop_after_move(is_forced=is_forced)
+        shutdowns: list[GuestShutdown] = []
         if self._nodes:
             self._refuse_unmanaged()
-            self._check_others(self._live.edited(self._keep_stopped), "stops")
+            others = self._check_others(self._live.edited(self._keep_stopped), "stops")
+            shutdowns = self._plan_shutdowns(others, "stop", is_forced=is_forced)
         is_changed = bool(self._nodes) or self._live.edited(self._keep_stopped).text != cib.format_tree(self._live.root)
         has_failed = name in failures.list_failed(self._live, self._store.status, name)
         result: PowerResult = "stopped" if is_changed else "cleared" if has_failed else "unchanged"
@@ -197,11 +207,12 @@ class GuestPower:
         if result == "unchanged" or not self._operation.proceed(by_transaction=True):
             return change
         running = self._prepare_stop(is_forced=is_forced)
-        cib.apply_edit(self._host, self._keep_stopped)
-        if running is not None:
-            self._wait_until_stopping(running, is_forced=is_forced)
-            self._wait_while_stopping()
-            change = change.replace(ended=running.query_ending())
+        with self._shut_down(shutdowns):
+            cib.apply_edit(self._host, self._keep_stopped)
+            if running is not None:
+                self._wait_until_stopping(running, is_forced=is_forced)
+                self._wait_while_stopping()
+                change = change.replace(ended=_query_ending(running, shutdowns))
         # It may have been about to start.
         if rest.wait_briefly(self._host) is None:
             crm_resource.wait_idle(self._host, timeout=self._timeout_s)
@@ -219,6 +230,8 @@ class GuestPower:
         name = self._name
         self._refuse_unmanaged()
         self._check_others(self._live.edited(lambda root: target_role.write(root, name, target_role.STOPPED)), "stops")
+        for node in self._nodes:
+            waiting_writes.refuse_guest_stop(self._host, self._live, name, node)
         if not self._operation.proceed(by_transaction=True):
             return PowerChange(guest=name, result="stopped", stopped_on=self._node)
         self._options.report(f"{name}: is being moved, and stops when that has ended or is aborted")
@@ -270,7 +283,8 @@ class GuestPower:
                 advise(f"kvmha migrate {name} --cold", "restarts it elsewhere"),
             )
         self._store.refuse(failures.find_start_errors(self._live.root, name))
-        self._check_others(self._live.edited(self._keep_stopped), "restarts")
+        others = self._check_others(self._live.edited(self._keep_stopped), "restarts")
+        shutdowns = self._plan_shutdowns(others, "restart", is_forced=is_forced)
         change = PowerChange(guest=name, result="restarted", stopped_on=self._node)
         if not self._operation.proceed(by_transaction=True):
             return change.replace(node=self._node)
@@ -278,13 +292,13 @@ class GuestPower:
             self._clear_failures((name,))
         running = self._prepare_stop(is_forced=is_forced)
         assert running is not None, "it has a node"
-        with self._restart_constraints():
+        with self._shut_down(shutdowns), self._restart_constraints():
             self._pin(is_banned=True)
             self._wait_until_stopping(running, is_forced=is_forced, renew=lambda: self._pin(is_banned=True))
             # Nothing calls off a stop that has begun: from here on the cluster ends the restart by itself.
             self._pin(is_banned=False)
             self._wait_while_stopping()
-            return self._wait_for_start(change.replace(ended=running.query_ending()))
+            return self._wait_for_start(change.replace(ended=_query_ending(running, shutdowns)))
 
     # ------------------------------------------------------------------ checks
 
@@ -376,8 +390,8 @@ class GuestPower:
                 about(self._name, f"not managed by the cluster: {cause} (have the cluster manage it again first)")
             )
 
-    def _check_others(self, after: Document, verb: str) -> None:
-        """Report what cannot run without the guest; another guest is an objection."""
+    def _check_others(self, after: Document, verb: str) -> list[str]:
+        """Report and return what cannot run without the guest; another guest is an objection."""
         live = self._live.records
         host = self._host
 
@@ -391,6 +405,21 @@ class GuestPower:
         self._store.refuse([about(other, f"{verb} with {self._name}") for other in others if other in guests])
         if others:
             self._options.report(f"{self._name}: also {verb}: {', '.join(others)}")
+        return others
+
+    def _plan_shutdowns(self, others: Sequence[str], verb: str, *, is_forced: bool) -> list[GuestShutdown]:
+        """Return the shutdowns of the guests that stop with this one, and last its own; none if it is forced."""
+        live = self._live
+        guests = {resource.id for resource in live.records.primitives() if resource.agent in GUEST_AGENTS}
+        shutdowns = []
+        for name in (*(other for other in others if other in guests), self._name):
+            node = failures.find_node(live.root, self._store.status.resource(name))
+            waiting_writes.refuse_guest_stop(self._host, live, name, node)
+            if not is_forced:
+                power_cut = advise_power_cut("guest", verb if name == self._name else "stop", name, "--force")
+                shutdowns.append(GuestShutdown(self._host, live, name, node, power_cut=power_cut))
+                shutdowns[-1].refuse_paused()
+        return shutdowns
 
     def _read_timeout_s(self, action: str) -> float:
         operation = self._live.records.operation(self._resource, action)
@@ -459,11 +488,25 @@ class GuestPower:
         if self._seen.is_blocked and self._blocked is None:
             self._clear_failures((self._name,))
             self._node = failures.find_node(cib.query_document(self._host).root, self._query()) or self._node
-        running = RunningGuest(self._host, self._live.records, self._name, self._node)
-        limit = f"for {self._read_timeout_s('stop'):.0f} s at most; --force cuts its power"
-        how = f"cutting its power on {self._node}" if is_forced else f"shutting down on {self._node} ({limit})"
-        self._options.report(f"{self._name}: {how}")
-        return running
+        if is_forced:
+            self._options.report(f"{self._name}: cutting its power on {self._node}")
+        return RunningGuest(self._host, self._live.records, self._name, self._node)
+
+    @contextlib.contextmanager
+    def _shut_down(self, shutdowns: Sequence[GuestShutdown]) -> Iterator[None]:
+        """Have the guests shut down; the body has the cluster stop them. Raises NotShutDownError."""
+        operation = self._operation
+        remedy = operation.remedy
+        operation.remedy = NOT_STOPPED
+        with contextlib.ExitStack() as stack:
+            try:
+                for shutdown in shutdowns:
+                    stack.enter_context(shutdown.shut_down(self._options.report))
+            except NotShutDownError:
+                operation.note_reverted()
+                raise
+            operation.remedy = remedy
+            yield
 
     def _query(self) -> ResourceStatus | None:
         return safety.query_status(self._host).resource(self._name)

@@ -5,14 +5,17 @@ Those of pools begin their seven days, after which kvmha pool prune deletes them
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import unfinished
 from kvmha.actions.command_frame.frame import UnfinishedError, operate
-from kvmha.actions.guest_config import live_description, resource_change
+from kvmha.actions.guest_config import failures, live_description, resource_change
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.actions.guest_config.guest_store import claim_guests, query_cluster
+from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
+from kvmha.actions.pools import waiting_writes
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description import stored_description
 from kvmha.errors import UserError
@@ -23,10 +26,12 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import graphics_passwords, parse_identity
 from kvmha.tools.pacemaker import cib, crm_resource
-from kvmha.tools.pacemaker.cib import disk_records, kept_stopped, own_properties, pool_disks
+from kvmha.tools.pacemaker.cib import disk_records, kept_stopped, own_properties, pool_disks, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.actions.guest_config.guest_store import ChangeOptions
     from kvmha.cluster.description.fields import ClusterDescription
@@ -50,8 +55,18 @@ class Removal(Record):
     """The disks of pools that have no guest any more."""
 
 
-def remove_guest(host: Host, name: str, options: ChangeOptions) -> Removal:
-    """Stop a guest, keep its definition in a file, and remove it from the cluster. Raises UserError, CommandError."""
+def remove_guest(
+    host: Host,
+    name: str,
+    options: ChangeOptions,
+    *,
+    is_forced: bool = False,
+    confirm: Callable[[str], None] = lambda _question: None,
+) -> Removal:
+    """Stop a guest, keep its definition in a file, and remove it from the cluster. Raises UserError, CommandError.
+
+    ``confirm`` gets a question if the guest is in use, and raises UserError unless a person agrees.
+    """
     with claim_guests(host, options, name) as (operation, store):
         live = store.live
         described = store.described
@@ -60,6 +75,10 @@ def remove_guest(host: Host, name: str, options: ChangeOptions) -> Removal:
         stored = read_definitions(live.root)
         if seen is not None and seen.nodes and not seen.is_managed:
             raise _still_running_error(name, seen.nodes, "not managed")
+        node = failures.find_node(live.root, seen)
+        shutdown = _plan_shutdown(host, live, name, node, is_forced=is_forced) if node else None
+        if node and not target_role.is_stopped(live.records, resource):
+            confirm(f"{name} runs on {node}. It will be stopped, and removed from the cluster.")
         domain = overview.domain_name(resource)
         path = resource.params.get("config", "")
         # A run that was interrupted may have left a definition that the guest does not start from.
@@ -82,10 +101,26 @@ def remove_guest(host: Host, name: str, options: ChangeOptions) -> Removal:
             options.report(f"{name}: stopping it")
             if is_kept:
                 _write_definition(host, live.root, domain)
-            _stop_guest(operation, host, name)
+            with contextlib.ExitStack() as stack:
+                if shutdown is not None:
+                    try:
+                        stack.enter_context(shutdown.shut_down(options.report, cuts_power=is_forced))
+                    except NotShutDownError:
+                        operation.note_reverted()
+                        raise
+                _stop_guest(operation, host, name, is_down=shutdown is not None and shutdown.is_down)
             cib.apply_edit(host, edit)
     disks = tuple(disk.name for disk in unused)
     return Removal(name=name, definition=path, constraints=tuple(removed), pool_disks=disks)
+
+
+def _plan_shutdown(host: Host, live: cib.Document, name: str, node: str, *, is_forced: bool) -> GuestShutdown:
+    waiting_writes.refuse_guest_stop(host, live, name, node)
+    power_cut = advise_power_cut("guest", "remove", name, "--force", "--confirm", name)
+    shutdown = GuestShutdown(host, live, name, node, power_cut=power_cut)
+    if not is_forced:
+        shutdown.refuse_paused()
+    return shutdown
 
 
 def forget_unfinished(host: Host, name: str, options: ChangeOptions) -> bool:
@@ -159,7 +194,7 @@ def _still_running_error(name: str, nodes: tuple[str, ...], state: str) -> UserE
     )
 
 
-def _stop_guest(operation: Operation, host: Host, name: str) -> None:
+def _stop_guest(operation: Operation, host: Host, name: str, *, is_down: bool) -> None:
     """Stop a guest. Raises UserError if it runs on; after that and any interruption the cluster runs it again.
 
     Raises CommandError if quorum is lost: the other nodes may go on with the stop.
@@ -182,6 +217,6 @@ def _stop_guest(operation: Operation, host: Host, name: str) -> None:
     except BaseException as error:
         cib.apply_edit(host, lambda root: kept_stopped.cancel_removal(root, [name]))
         operation.remedy = "it is not removed, and runs again if it did before; the same command removes it"
-        if isinstance(error, UserError):
+        if isinstance(error, UserError) and not is_down:
             operation.note_reverted()
         raise

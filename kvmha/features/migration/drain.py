@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 from kvmha import decision_journal, running_command
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
+from kvmha.actions.pools import waiting_writes
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.resource_ids import drbd_device_id
 from kvmha.cluster.state import update_record
@@ -142,6 +144,7 @@ def plan_drain(
             else advise(f"kvmha undrain {node}", "ends that")
         )
         raise UserError(about(node, "already in standby"), remedy)
+    waiting_writes.refuse_standby(context.host, context.document, node)
     predictions: dict[tuple[str, str], MigrationPrediction] = {}
     targets = [name for name in context.nodes if name != node]
     free_mib: dict[str, float] = {}
@@ -187,6 +190,18 @@ def plan_drain(
         refusals=refusals,
         predictions={guest: prediction for guest, prediction in chosen.items() if prediction is not None},
     )
+
+
+def refuse_paused(context: MigrationContext, node: str, plan: DrainPlan, *, is_forced: bool) -> None:
+    """Raise UserError if a guest that the drain has to shut down is paused."""
+    stuck = (each.guest for each in plan.refusals if is_forced)
+    for name in (*(item.guest for item in plan.items if item.is_cold), *stuck):
+        _plan_shutdown(context, name, node).refuse_paused()
+
+
+def _plan_shutdown(context: MigrationContext, name: str, node: str) -> GuestShutdown:
+    power_cut = advise_power_cut("guest", "stop", name, "--force") + ", as does --cut-power"
+    return GuestShutdown(context.host, context.document, name, node, power_cut=power_cut)
 
 
 def name_other_domains(context: MigrationContext, node: str, warn: Callable[[str], None]) -> tuple[str, ...]:
@@ -308,7 +323,9 @@ def _has_no_data(replica: Replica) -> bool:
 class Drain:
     """Moves the guests of a node by a plan, and then puts the node into standby."""
 
-    def __init__(self, context: MigrationContext, node: str, plan: DrainPlan, reporter: Reporter) -> None:
+    def __init__(
+        self, context: MigrationContext, node: str, plan: DrainPlan, reporter: Reporter, *, cuts_power: bool = False
+    ) -> None:
         self.context = context
         self.host = context.host
         self.node = node
@@ -320,16 +337,21 @@ class Drain:
         self.moves = tuple(self.waiting)
         self._running: list[PacemakerMove] = []
         self._with_constraint: list[PacemakerMove] = []
+        self._stuck = [each.guest for each in plan.refusals]
+        self._cuts_power = cuts_power
+        self._shutdowns = contextlib.ExitStack()
+        self._has_given_up = False
+        """A guest has not shut down, and the standby would cut its power."""
         self.is_in_standby = False
 
     def run(self, *, is_forced: bool = False) -> DrainResult:
-        """Move all guests, then put the node into standby; with ``is_forced`` also if some stayed.
+        """Move all guests, then put the node into standby; with ``is_forced`` also if a migration has failed.
 
         Raises CommandError if the cluster refuses a move, after those under way have ended.
         """
         started_at = self.host.now()
         # Once it is being undone, nobody ends it half way.
-        with Undisturbed():
+        with Undisturbed(), self._shutdowns:
             try:
                 try:
                     wait_for_moves(self.context, self._start_next, self.reporter)
@@ -339,7 +361,9 @@ class Drain:
                     raise
                 if all(move.has_left for move in self.moves) or is_forced:
                     with Interruptible():
-                        self._put_into_standby()
+                        self._shut_down_stuck_guests()
+                        if not self._has_given_up:
+                            self._put_into_standby()
             except KeyboardInterrupt:
                 self._abort()
                 return DrainResult(seconds=self.host.now() - started_at, was_interrupted=True)
@@ -374,10 +398,40 @@ class Drain:
                 clean_up(move, self.reporter)
                 self._with_constraint.remove(move)
         while self.waiting and len(self._running) < self.at_once and not self._is_any_half_moved():
-            move = self.waiting.pop(0)
-            self._running.append(move)
-            move.start()
+            if self.waiting[0].is_cold and self._running:
+                # Nobody supervises a migration during the wait for a shutdown.
+                break
+            self._start(self.waiting.pop(0))
         return tuple(self._running)
+
+    def _start(self, move: PacemakerMove) -> None:
+        if move.is_cold:
+            began = self.host.now()
+            try:
+                self._shut_down(move.guest.name)
+            except NotShutDownError as error:
+                move.give_up(error)
+                self.reporter.move_over(move)
+                return
+            move.shutdown_s = self.host.now() - began
+        self._running.append(move)
+        move.start()
+
+    def _shut_down_stuck_guests(self) -> None:
+        """Shut down the guests that no node can take, up to the first that does not."""
+        try:
+            for name in () if self._has_given_up else self._stuck:
+                self._shut_down(name)
+        except NotShutDownError as error:
+            self.reporter.warning(f"kvmha: {error}")
+
+    def _shut_down(self, name: str) -> None:
+        shutdown = _plan_shutdown(self.context, name, self.node)
+        try:
+            self._shutdowns.enter_context(shutdown.shut_down(self.reporter.progress, cuts_power=self._cuts_power))
+        except NotShutDownError:
+            self._has_given_up = True
+            raise
 
     def _is_any_half_moved(self) -> bool:
         """Tell whether a guest would be restarted if the cluster's configuration changed now."""

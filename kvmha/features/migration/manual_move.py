@@ -9,7 +9,13 @@ from kvmha.errors import UserError
 from kvmha.features.migration import disk_report
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import DiskCopyError, recover_disk_copy
-from kvmha.features.migration.migrate import plan_migration, predict_planned, recover_failed_move, run_migration
+from kvmha.features.migration.migrate import (
+    plan_migration,
+    plan_shutdown,
+    predict_planned,
+    recover_failed_move,
+    run_migration,
+)
 from kvmha.policy.claims import MIGRATE
 from kvmha.record import Record
 from kvmha.remedy import about, advise
@@ -40,6 +46,8 @@ class MoveRequest(Record):
     measures_path: bool
     measures_disks: bool
     is_dry_run: bool
+    cuts_power: bool = False
+    """A cold migration does not wait for the guest's shutdown."""
 
 
 class Operator(Protocol):
@@ -105,6 +113,8 @@ def _plan(context: MigrationContext, guest: GuestResource, request: MoveRequest)
     )
     if plan.refusals and not request.is_overridden:
         raise UserError(f"{'; '.join(plan.refusals)} (--override migrates {guest.name} anyway)")
+    if plan.is_cold and not request.cuts_power:
+        plan_shutdown(context, guest, plan).refuse_paused()
     return plan
 
 
@@ -113,7 +123,14 @@ def _move(
 ) -> int:
     speeds = disk_report.measure_source(context, plan) if request.measures_disks else []
     try:
-        result = run_migration(context, guest, plan, operator.reporter, compares_performance=request.measures_guest)
+        result = run_migration(
+            context,
+            guest,
+            plan,
+            operator.reporter,
+            compares_performance=request.measures_guest,
+            cuts_power=request.cuts_power,
+        )
     except DiskCopyError as error:
         operator.show_failed_copy(plan, str(error), speeds)
         return FAILED

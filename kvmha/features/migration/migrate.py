@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
+from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
+from kvmha.actions.pools import waiting_writes
 from kvmha.errors import UserError
 from kvmha.features.migration import disks, guest_check, placement_check
 from kvmha.features.migration.disk_copy import DiskCopy
@@ -78,6 +80,7 @@ def plan_migration(
     ``is_forced`` notes in the journal and the system's log that the plan is carried out in spite of its refusals.
     """
     context.copies_disks = copies_disks
+    waiting_writes.refuse_guest_stop(context.host, context.document, guest.name, guest.source)
     view, preflight = choose_target(context, guest, target)
     may_be_cold = may_be_cold or copies_disks
     refuse_impossible(preflight, may_be_cold=may_be_cold or guest.param("migration_mode") == "cold")
@@ -97,6 +100,13 @@ def plan_migration(
         disk_copy=disk_copy,
         refusals=refusals,
     )
+
+
+def plan_shutdown(context: MigrationContext, guest: GuestResource, plan: PlannedMigration) -> GuestShutdown:
+    """Return the shutdown with which a cold migration begins."""
+    option = "--cold" if plan.disk_copy is None else "--copy-disks"
+    power_cut = advise_power_cut("migrate", guest.name, plan.view.target, option, "--cut-power")
+    return GuestShutdown(context.host, context.document, guest.name, guest.source, power_cut=power_cut)
 
 
 def predict_planned(
@@ -131,12 +141,37 @@ def run_migration(
     reporter: Reporter,
     *,
     compares_performance: bool = True,
+    cuts_power: bool = False,
 ) -> MigrationResult:
     """Carry out a plan, and return how that ended.
 
     Raises DiskCopyError if the disks were not copied, and KeyboardInterrupt if that was interrupted: the guest then
     runs where it was. Raises CommandError if the cluster refuses the move.
     """
+    if not plan.is_cold:
+        return _run_move(context, guest, plan, reporter, compares_performance=compares_performance)
+    began = context.host.now()
+    try:
+        with plan_shutdown(context, guest, plan).shut_down(reporter.progress, cuts_power=cuts_power):
+            shutdown_s = context.host.now() - began
+            # A guest that boots does other things than one that ran for long, and tells nothing about the node.
+            result = _run_move(context, guest, plan, reporter, compares_performance=False)
+    except NotShutDownError as error:
+        move = PacemakerMove(context, guest, plan.view.target, is_cold=True)
+        move.give_up(error)
+        return MigrationResult(move=move, is_well=False)
+    result.move.shutdown_s = shutdown_s
+    return result
+
+
+def _run_move(
+    context: MigrationContext,
+    guest: GuestResource,
+    plan: PlannedMigration,
+    reporter: Reporter,
+    *,
+    compares_performance: bool,
+) -> MigrationResult:
     target = plan.view.target
     disk_copy = None
     if plan.disk_copy is not None:
@@ -147,8 +182,6 @@ def run_migration(
             disk_copy.hand_over(move.start)
     else:
         move = PacemakerMove(context, guest, target, is_cold=plan.is_cold)
-    # A guest that boots does other things than one that ran for long, and tells nothing about the node.
-    compares_performance = compares_performance and not plan.is_cold
     before = guest_check.sample_performance(context, guest, guest.source) if compares_performance else None
     was_interrupted = run_move(context, move, reporter)
     checks: tuple[CheckResult, ...] = ()

@@ -131,6 +131,8 @@ class PacemakerMove:
         self._stopped_s = stopped_s
         self.has_copied_disks = stopped_s is not None
         """The disks of the source have other names, so the guest cannot start there again."""
+        self.shutdown_s = 0.0
+        """How long the guest took to shut down before this move began."""
         self.state: MoveState = WAITING
         self.progress: Progress | None = None
         self.reason = ""
@@ -162,6 +164,11 @@ class PacemakerMove:
         self.state = MOVING
         if self.guest.blocked_on:
             BlockedGuest(self.host, self.context.document, self.guest.name, self.source).end_block()
+
+    def give_up(self, error: CommandError) -> None:
+        """End a move that has not started, as its guest does not shut down."""
+        self.reason = without_subject(self.guest.name, error)
+        self._set_final_state(STAYED)
 
     def _order_move(self, root: Element) -> None:
         begun = node_status.find_migration_target(root, self.guest.name, self.source)
@@ -488,7 +495,7 @@ class PacemakerMove:
             source=self.source,
             target=self.target,
             result=self.state,
-            seconds=round(self.elapsed + (self._stopped_s or 0.0), 1),
+            seconds=round(self.shutdown_s + self.elapsed + (self._stopped_s or 0.0), 1),
             downtime_ms=outcome.downtime_ms if outcome is not None and self.state == MOVED else None,
             transferred_mib=round(outcome.processed_mib, 1) if outcome is not None else None,
             reason=self.reason,

@@ -116,9 +116,10 @@ class VirtualDomain(Agent):
         if is_paused_by_user:
             from kvmha.resources.virtual_domain import site_departure
 
-            if site_departure.is_under_way(self):
+            status_xml = qemu_process.read_status_xml(self.host, guest)
+            if site_departure.is_under_way(self) or qemu_process.parse_shutdown_mark(status_xml):
                 return codes.SUCCESS
-            if note := qemu_process.parse_no_room_mark(qemu_process.read_status_xml(self.host, guest)):
+            if note := qemu_process.parse_no_room_mark(status_xml):
                 problem = f"the thin pool {note['pool']} is nearly full (it goes on by itself when there is free space)"
                 return self.degraded(f"{guest.label} is paused: {problem}")
             wait = self.find_wait(guest)

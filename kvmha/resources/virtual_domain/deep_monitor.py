@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kvmha.ocf import codes
 from kvmha.policy import guest_state
-from kvmha.resources.virtual_domain import last_reset, service_probes
+from kvmha.resources.virtual_domain import last_reset, service_probes, site_departure
 from kvmha.resources.virtual_domain.service_check import ServiceCheck
 from kvmha.resources.virtual_domain.service_probes import Finding
 from kvmha.tools.domain import has_connected_agent
@@ -26,8 +26,6 @@ SERVICE_DEPTH = 20
 
 def monitor_deeply(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> int:
     """Check a guest whose status file says that it runs as this process; return the exit code."""
-    from kvmha.resources.virtual_domain import site_departure
-
     has_service = agent.env.check_level >= SERVICE_DEPTH and service_probes.list_probes(agent)
     if has_service:
         # Noted now, as the ping has libvirt write its status file.
@@ -35,18 +33,24 @@ def monitor_deeply(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> int:
     finding = _check_guest_agent(agent, guest)
     if finding is None:
         # It has ended, migrated or been paused between the two checks.
-        is_departing = site_departure.is_under_way(agent) and qemu_process.find_processes(agent.host, guest)
-        return codes.SUCCESS if is_departing else agent.monitor_by_libvirt(guest)
-    if agent.param("on_agent_silent") == guest_state.FAILED and not site_departure.is_under_way(agent):
+        is_going_down = _is_shutting_down(agent, guest) and qemu_process.find_processes(agent.host, guest)
+        return codes.SUCCESS if is_going_down else agent.monitor_by_libvirt(guest)
+    if agent.param("on_agent_silent") == guest_state.FAILED and not _is_shutting_down(agent, guest):
         from kvmha.resources.virtual_domain import agent_silence
 
         finding = agent_silence.judge_silence(agent, guest, pid, finding)
-    if has_service and finding.code != codes.ERR_GENERIC and not site_departure.is_under_way(agent):
+    if has_service and finding.code != codes.ERR_GENERIC and not _is_shutting_down(agent, guest):
         finding = service_probes.worse(finding, ServiceCheck(agent, guest, pid).run())
-    if finding.code == codes.SUCCESS or site_departure.is_under_way(agent):
+    if finding.code == codes.SUCCESS or _is_shutting_down(agent, guest):
         return codes.SUCCESS
     agent.report.exit_reason(finding.reason)
     return finding.code
+
+
+def _is_shutting_down(agent: VirtualDomain, guest: GuestIdentity) -> bool:
+    """Tell whether a command waits for the guest's shutdown: a restart for its silence would cut its power."""
+    is_marked = bool(qemu_process.parse_shutdown_mark(qemu_process.read_status_xml(agent.host, guest)))
+    return is_marked or site_departure.is_under_way(agent)
 
 
 def _check_guest_agent(agent: VirtualDomain, guest: GuestIdentity) -> Finding | None:

@@ -212,7 +212,8 @@ class GuestStop:
         state = self._latest_state(state)
         if state.state not in CAN_SHUT_DOWN:
             # A guest whose processors are paused cannot react to its power button.
-            self._warn(f"the guest is {state.state} ({state.reason}), so it cannot shut down")
+            if not qemu_process.parse_shutdown_mark(qemu_process.read_status_xml(self.host, self.guest)):
+                self._warn(f"the guest is {state.state} ({state.reason}), so it cannot shut down")
             return
         try:
             self._call(lambda: self.shutdown_libvirt.disable_restart(self.guest))

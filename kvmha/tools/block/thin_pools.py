@@ -46,7 +46,11 @@ class Group(Record):
 
 def query_spaces(host: Host, names: list[str]) -> dict[str, PoolSpace]:
     """Return those of these pools, such as vg0/pool, that have active volumes. Starts no I/O. Raises CommandError."""
-    text = host.run(*dmsetup.THIN_POOLS_ARGV, timeout=STATUS_TIMEOUT_S).out
+    return parse_spaces(host.run(*dmsetup.THIN_POOLS_ARGV, timeout=STATUS_TIMEOUT_S).out, names)
+
+
+def parse_spaces(text: str, names: list[str]) -> dict[str, PoolSpace]:
+    """Return those of these pools that the answer to ``dmsetup.THIN_POOLS_ARGV`` has."""
     full = dmsetup.parse_full_thin_pools(text)
     spaces = {}
     lines = {mapped: rest.split() for mapped, _, rest in (line.partition(": ") for line in text.splitlines())}

@@ -9,13 +9,14 @@ import contextlib
 import os
 import select
 import sys
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.host import ending_with_us
 from kvmha.tools.libvirt import CALL_LIMIT, LibvirtError
 from kvmha.tools.libvirt.backup import GuestBackup
-from kvmha.tools.libvirt.connection import binding
+from kvmha.tools.libvirt.connection import binding, with_detour
 from kvmha.tools.libvirt.traced_binding import qemu_binding
+from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -32,15 +33,57 @@ POWER_DOWN = '{"execute":"guest-shutdown","arguments":{"mode":"powerdown"}}'
 AGENT_TIMEOUT = 1
 """Seconds for which an answer is awaited, which the agent gives only if it refuses."""
 
+BUTTON_INTERVAL = 5.0
+"""Seconds between two presses of the power button: a guest in its early boot misses the first."""
+
+# A shutdown ends with the guest down and paused, still running, or no longer here. The mark has ASKED, then DOWN.
+Outcome = Literal["down", "late", "gone"]
+DOWN: Final = "down"
+LATE: Final = "late"
+GONE: Final = "gone"
+ASKED: Final = "asked"
+
+
+def is_shutdown_pause(xml: str) -> bool:
+    """Tell by its running definition whether a guest that was paused on request is so for its shutdown."""
+    return bool(qemu_process.parse_shutdown_mark(xml)) and not qemu_process.parse_no_room_mark(xml)
+
 
 class KeptShutdown(GuestBackup):
     """Methods raise LibvirtError."""
+
+    def shut_down_and_pause(self, guest: GuestIdentity, timeout_s: float, *, asks_agent: bool) -> Outcome:
+        """Ask a guest that runs to shut down, and wait for so long at most. Its power is never cut."""
+        number = self.number(guest)
+        deadline = self._host.now() + timeout_s
+        with self.pausing_after_shutdown(guest) as is_paused_within:
+            self.press_button_to_reboot(guest)
+            if asks_agent:
+                self.request_power_down(guest)
+            while not is_paused_within(min(BUTTON_INTERVAL, max(deadline - self._host.now(), 0.0))):
+                if self.number(guest) != number:
+                    return GONE
+                if self._host.now() >= deadline:
+                    return LATE
+                # libvirt refuses that for a guest which has just gone down.
+                with contextlib.suppress(LibvirtError):
+                    self.press_button_to_reboot(guest)
+        return DOWN
+
+    def call_off_shutdown(self, guest: GuestIdentity) -> None:
+        """Remove a guest's SHUTDOWN_MARK; one that was paused for that shutdown runs, or boots, again."""
+        domain = self.domain(guest)
+        is_paused = domain is not None and (domain.seen.state, domain.seen.reason) == ("paused", "user")
+        if is_paused and is_shutdown_pause(self.live_definition(guest) or ""):
+            self.resume(guest)
+        self.mark_shutdown(guest)
 
     @contextlib.contextmanager
     def pausing_after_shutdown(self, guest: GuestIdentity) -> Iterator[Callable[[float], bool]]:
         """Give a function that waits for so many seconds at most, and tells whether the guest is down and paused."""
         folder = os.path.dirname(binding().__file__)
-        argv = (*ending_with_us(), sys.executable, "-I", PROGRAM, folder, self._uri, guest.uuid)
+        uri = with_detour(self._host, self._uri)
+        argv = (*ending_with_us(), sys.executable, "-I", PROGRAM, folder, uri, guest.uuid)
         pid, fd = self._host.start_streaming(*argv)
         try:
             if not _has_line(fd, "ready", READY_LIMIT):

@@ -5,7 +5,7 @@ What later migrations of a guest need to know is kept in the metadata of the run
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK
+from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import Connection, LibvirtError, find_domain
 from kvmha.tools.libvirt.states import BACKUP, MIGRATION_OPERATIONS, guest_state, job_name
@@ -39,6 +39,8 @@ KEY = "kvmha"
 ELEMENT = "moves"
 
 NO_ROOM_URI = "urn:kvmha:no-room:1"
+
+SHUTDOWN_URI = "urn:kvmha:shutdown:1"
 
 MARK_URI = "urn:kvmha:guest:1"
 
@@ -275,6 +277,10 @@ class GuestMigration(Connection):
         """Give a running guest NO_ROOM_MARK, which moves with it and ends with it; without values, remove that."""
         self._write_mark(guest, NO_ROOM_MARK, NO_ROOM_URI, values)
 
+    def mark_shutdown(self, guest: GuestIdentity, **values: str) -> None:
+        """Give a running guest SHUTDOWN_MARK, which moves with it and ends with it; without values, remove that."""
+        self._write_mark(guest, SHUTDOWN_MARK, SHUTDOWN_URI, values)
+
     def _write_mark(self, guest: GuestIdentity, mark: str, uri: str, values: dict[str, str]) -> None:
         from xml.sax.saxutils import quoteattr
 
@@ -357,7 +363,7 @@ def remove_mark(xml: str) -> str:
     """Return a definition without its marks, as it was before the guest moved or was paused."""
     import re
 
-    bare, count = re.subn(rf"\s*<({GUEST_MARK}|{NO_ROOM_MARK}) [^>]*/>", "", xml)
+    bare, count = re.subn(rf"\s*<({GUEST_MARK}|{NO_ROOM_MARK}|{SHUTDOWN_MARK}) [^>]*/>", "", xml)
     return re.sub(r"\s*<metadata>\s*</metadata>", "", bare) if count else xml
 
 

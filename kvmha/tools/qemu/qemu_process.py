@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK, GuestIdentity, GuestState
+from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK, GuestIdentity, GuestState
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -181,6 +181,11 @@ def parse_no_room_mark(xml: str) -> dict[str, str]:
     """Return what NO_ROOM_MARK says; nothing for a guest without it."""
     element = _find_mark(xml, NO_ROOM_MARK)
     return {name: _attribute(element, name) for name in ("pool", "part", "free")} if element else {}
+
+
+def parse_shutdown_mark(xml: str) -> str:
+    """Return the step that SHUTDOWN_MARK names; nothing for a guest without it."""
+    return _attribute(_find_mark(xml, SHUTDOWN_MARK), "step")
 
 
 def _find_mark(text: str, mark: str = GUEST_MARK) -> str:

@@ -203,4 +203,4 @@ def test_a_standby_moves_four_guests_live_two_of_them_with_after(recording):
     assert [pair.primaries(f"{name}-vda") for name in others] == [(target,)] * 3
     kvmha(pair, target, "guest", "set", RECORDER, *ENDLESS)
     for name in others:
-        kvmha(pair, target, "guest", "remove", name)
+        kvmha(pair, target, "guest", "remove", name, "--confirm", name)

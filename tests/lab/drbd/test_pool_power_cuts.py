@@ -226,7 +226,7 @@ def pooled(uml_lab):
         yield pair
         pair.back(*pair.nodes)
         wait_until_well(pair)
-        kvmha(pair, pair.nodes[0], "guest", "remove", TILL)
+        kvmha(pair, pair.nodes[0], "guest", "remove", TILL, "--confirm", TILL)
         prune(pair)
         assert_nothing_is_left(pair)
 
@@ -300,7 +300,7 @@ def test_create(till):
     assert till.run_with_cuts(*words) >= 5
     assert till.pair.settled()["new1"]
     assert sums(till.pair, "new1-vda", 1) == hashlib.sha256(HALT.ljust(MIB, b"\0")).hexdigest()
-    till.kvmha("guest", "remove", "new1")
+    till.kvmha("guest", "remove", "new1", "--confirm", "new1")
     prune(till.pair)
     till.check_end(*till.first_targets)
 
@@ -311,6 +311,6 @@ def test_clone(till):
     records = till.records["sda"]
     found = sums(till.pair, "copy-sda", 1)
     assert found in {digest(records[:count]) for count in range(1, len(records) + 1)}
-    till.kvmha("guest", "remove", "copy")
+    till.kvmha("guest", "remove", "copy", "--confirm", "copy")
     prune(till.pair)
     till.check_end(*till.first_targets)

@@ -56,7 +56,7 @@ def size_in_qemu(pair, guest, target):
 
 def remove_with_disks(pair, *guests):
     for guest in guests:
-        kvmha(pair, pair.nodes[0], "guest", "remove", guest)
+        kvmha(pair, pair.nodes[0], "guest", "remove", guest, "--force", "--confirm", guest)
     _prune(pair)
     assert_nothing_is_left(pair)
 
@@ -213,7 +213,7 @@ def _clone(pair, customer, node):
     script = f"import zlib; print(zlib.crc32(open('/dev/pools/{copy.name}', 'rb').read({count * RECORD})))"
     assert f"{int(pair.run(node, 'python3', '-c', script).out):08x}" == expected != f"{zlib.crc32(b''):08x}"
     assert pair.run(node, "lvs", "--noheadings", "--options", "origin", f"pools/{copy.name}").out.strip()
-    kvmha(pair, node, "guest", "remove", "copy")
+    kvmha(pair, node, "guest", "remove", "copy", "--force", "--confirm", "copy")
     _prune(pair)
 
 
@@ -233,7 +233,7 @@ def test_two_guests_are_made_at_once_and_a_host_that_lost_its_disks_gets_them_ba
     one, two = (list_disks(pooled)[name] for name in ("one-vda", "two-vda"))
     assert (one.size, one.minor != two.minor, one.port != two.port) == (2 * TIB, True, True)
     assert [volumes["one-vda"] < 1 for volumes in list_volumes(pooled)] == [True, True]
-    kvmha(pooled, first, "guest", "remove", "one")
+    kvmha(pooled, first, "guest", "remove", "one", "--force", "--confirm", "one")
     _prune(pooled)
 
     before = sums(pooled, "two-vda", 64)

@@ -202,4 +202,4 @@ def test_a_guest_on_an_export_with_root_squash_is_made_migrated_backed_up_and_re
             kvmha("backup", "restore", NAME, "--confirm", NAME)
         assert stock.run(NFS_SERVER, "sh", "-c", digest).out == before
     finally:
-        kvmha("guest", "remove", NAME)
+        kvmha("guest", "remove", NAME, "--confirm", NAME)

@@ -253,7 +253,7 @@ CASES = [
     Case(IMPORT, is_imported, to_import, points=15),
     Case("guest rename db1 db2", lambda world: bool(find_defined(world, "db2")) and not find_defined(world, "db1"),
          stopped_db1, points=25),
-    Case("guest remove db1", is_removed, orders={"db1": [STOP]}, points=20),
+    Case("guest remove db1 --confirm db1", is_removed, orders={"db1": [STOP]}, points=20),
     Case("guest set new1 memory=2G vcpu=2", has_grown, created, is_detached=True, points=15),
     Case("guest edit db1 /root/db1.xml", is_defined_with("db1", 512), with_files, points=5),
     Case("guest take db1", is_defined_with("db1", 512), edited_by_virsh, node="n2", points=10),

@@ -169,7 +169,7 @@ def without_standby():
 @clusters.stored
 def removed_at_home():
     world = switched()
-    expect(world, "n1", "guest remove web1")
+    expect(world, "n1", "guest remove web1 --confirm web1")
     return world
 
 

@@ -20,7 +20,7 @@ FOR_THE_OTHER_SITE = {"site answer"}
 
 FOR_A_TIMER = {"cluster watch"}
 
-POWER_CUTS = {"guest stop", "guest restart", "guest cdrom"}
+POWER_CUTS = {"guest stop", "guest restart", "guest remove", "guest cdrom"}
 """Their --force does not ask the guest: it cuts its power, or opens its tray."""
 
 
