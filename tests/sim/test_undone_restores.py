@@ -192,6 +192,10 @@ def test_each_restore_renews_the_generation_id():
         assert "its definition has changed" not in world.kvmha("n1", line, rc=0).out
         seen.add(read_genid(read()))
     assert len(seen - {""}) == 5
+    last = read_genid(read())
+    run(world, "guest set db1 memory=512", BACKUP, "guest undo db1")
+    assert devices.is_defined_with("db1", 1024)(world)
+    assert read_genid(read()) not in ("", last), "guest undo has brought an old one back"
 
 
 def test_a_new_guest_gets_a_generation_id():

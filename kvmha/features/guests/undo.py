@@ -15,7 +15,7 @@ from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import definition_copies
-from kvmha.tools.domain import boot_order, graphics_passwords
+from kvmha.tools.domain import boot_order, graphics_passwords, moved_definition
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
@@ -57,6 +57,7 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
         revisions = list_revisions(host, store.live, name, options.warn)
         followed = [each.replace(xml=old_configurations.follow_disks(revisions, each)) for each in revisions]
         followed = [each.replace(xml=renamed_definition.follow_rename(each.xml, current.xml)) for each in followed]
+        followed = [each.replace(xml=moved_definition.follow_genid(each.xml, current.xml)) for each in followed]
         if not boot_order.read_boot_once(current.xml):
             # That start is over.
             followed = [each.replace(xml=boot_order.with_boot_once(each.xml, "")) for each in followed]

@@ -36,9 +36,7 @@ def find_definition(document: Document, guest: str, record: SnapshotRecord) -> s
     loaded = {drive.source for drive in drives.list_drives(current)}
     for drive in (drive for drive in drives.list_drives(xml) if drive.source and drive.source not in loaded):
         xml = drives.with_medium(xml, drive.target, "")
-    # The one of that time must not come back.
-    genid = moved_definition.read_genid(current)
-    return moved_definition.with_genid(xml, genid) if genid else xml
+    return moved_definition.follow_genid(xml, current)
 
 
 def describe_changes(document: Document, guest: str, record: SnapshotRecord) -> list[str]:

@@ -94,6 +94,12 @@ def with_genid(xml: str, genid: str) -> str:
     return text.text
 
 
+def follow_genid(xml: str, current: str) -> str:
+    """Return an earlier definition with the current generation id: the old one would hide a restore from the guest."""
+    genid = read_genid(current)
+    return with_genid(xml, genid) if genid and genid != read_genid(xml) else xml
+
+
 def without_firmware_paths(xml: str) -> str:
     """Return a definition whose UEFI variables and emulated TPM are where libvirt puts them."""
     text = DomainText(xml)
