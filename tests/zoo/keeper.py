@@ -181,11 +181,16 @@ class Keeper(Copies, Devices, Restores):
         self.place.start(self.name)
         self.write()
         self.place.stop(self.name)
-        self.kvmha("backup", "restore", self.name, "--confirm", self.name)
+        self.drop_undo(self.ask("backup", "restore", self.name, "--confirm", self.name))
         self.content = backed_up
         for path in self.place.folder.glob("luks.*") if self.animal.is_encrypted else ():
             assert BOOT_SECTOR[:32] not in path.read_bytes()
         self.place.start(self.name)
+
+    def drop_undo(self, restored):
+        """Remove the state before a restore, which would stay behind when its disk is moved."""
+        if restored["undo"]:
+            self.kvmha("snapshot", "remove", self.name, restored["undo"]["snapshot"])
 
     def export(self):
         self.place.stop(self.name)
@@ -241,11 +246,12 @@ class Keeper(Copies, Devices, Restores):
         self.add_description()
         if path := self.running().findtext("os/nvram"):
             self.sh(f"printf lost | dd of={path} bs=1 seek={VARIABLE_AT} conv=notrunc status=none")
-        self.kvmha("snapshot", "restore", self.name, "before", "--with-definition", "--confirm", self.name)
+        restored = self.ask("snapshot", "restore", self.name, "before", "--with-definition", "--confirm", self.name)
         self.content = then
         self.place.start(self.name)
         assert self.show() == definition
         self.kvmha("snapshot", "remove", self.name, "before")
+        self.drop_undo(restored)
 
     def clone(self):
         """Clone it while it runs; then each of the two writes to disks of its own."""
