@@ -190,7 +190,7 @@ const WITH_DEFINITION = {
 export const restoreSnapshot = (guest, {id, has_definition: hasDefinition}, title) => ({
     label: "Restore",
     title: `Restore ${guest} to ${title}`,
-    note: "The guest is stopped, and what it has written since then is lost.",
+    note: "The guest is stopped. Its present state is kept as a snapshot for 3 days.",
     fields: hasDefinition ? [WITH_DEFINITION] : [],
     words: values => ["snapshot", "restore", guest, id, ...switches(values, "with-definition"), "--confirm", guest],
     losesDataOf: () => guest,
@@ -208,7 +208,7 @@ export const backUp = guest => ({label: "Back up", title: `Back up ${guest}`, wo
 export const restoreBackup = (guest, id, time) => ({
     label: "Restore",
     title: `Restore ${guest} from the backup of ${time}`,
-    note: "What the guest has written since then is lost. Stop it first.",
+    note: "Stop the guest first. Its present state is kept for 3 days, if it can have a snapshot.",
     words: () => ["backup", "restore", guest, "--id", id, "--confirm", guest],
     losesDataOf: () => guest,
 });
