@@ -49,7 +49,7 @@ OLDEST_PYTHON = (3, 9)
 
 CLUSTER_MANAGERS = ("pacemaker.service", "pacemaker_remote.service")
 
-DAEMONS = ("kvmha-exporter.service", "kvmha-double-run.service")
+DAEMONS = ("kvmha-exporter.service",)
 """What runs all the time once it is enabled."""
 
 EXPORTER_USER = "kvmha-exporter"

@@ -118,7 +118,7 @@ groups:
 
       - alert: KvmhaDoubleRun
         # Between the two halves of a migration Pacemaker shows the guest on both nodes for some seconds. The service
-        # kvmha-double-run looks at the processes themselves, and alerts at once.
+        # kvmha-watch.timer sends an alert of its own.
         expr: max by (job, guest) (kvmha_double_run) == 1
         for: 30s
         labels: {severity: critical}

@@ -12,7 +12,7 @@ from kvmha.tools.pacemaker.cib import history_marks
 
 FOLDERS = ("/etc/kvmha", "/etc/systemd/system")
 
-UNITS = re.compile(r"(?:kvmha-\S+\.(?:timer|path)|(?:kvmha-exporter|kvmha-double-run|ssh|corosync|pacemaker)\.service)")
+UNITS = re.compile(r"(?:kvmha-\S+\.(?:timer|path)|(?:kvmha-exporter|ssh|corosync|pacemaker)\.service)")
 """The units that run until somebody stops them; so do those that a test starts by systemd-run."""
 
 PASSING = re.compile(r"run-|kvmha-(?!test-)")

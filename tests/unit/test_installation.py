@@ -212,7 +212,7 @@ def test_on_the_running_system_timers_start_and_the_cluster_manager_is_ordered()
     host = FakeHost()
     states = {
         "kvmha-alerts.timer": ("masked", "inactive"), "kvmha-backup.timer": ("loaded", "inactive"),
-        "kvmha-exporter.service": ("loaded", "active"), "kvmha-double-run.service": ("loaded", "inactive"),
+        "kvmha-exporter.service": ("loaded", "active"),
         "pacemaker.service": ("loaded", "active"), "pacemaker_remote.service": ("not-found", "inactive"),
     }  # fmt: skip
     host.commands[systemctl.show_argv(*states)] = "\n\n".join(

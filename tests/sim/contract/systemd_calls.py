@@ -79,7 +79,7 @@ CALLS = {
         """systemctl start kvmha-cold-start; echo $?; systemctl is-active kvmha-cold-start
         systemctl --quiet --runtime mask kvmha-cold-start; systemctl start kvmha-cold-start; echo $?
         systemctl --quiet --runtime unmask kvmha-cold-start; systemctl is-enabled kvmha-cold-start
-        systemctl is-enabled kvmha-double-run; echo $?""",
+        systemctl is-enabled kvmha-exporter; echo $?""",
         """0
         inactive
         Failed to start kvmha-cold-start.service: Unit kvmha-cold-start.service is masked.
