@@ -86,7 +86,7 @@ def test_lists_that_another_program_has_locked_are_waited_for(tmp_path, monkeypa
         assert system.plan() == (["bash"], [])
 
 
-def test_the_remedy_for_unattended_upgrades_keeps_them_from_the_cluster(tmp_path, monkeypatch):
+def test_the_remedy_and_the_file_of_setup_keep_unattended_upgrades_from_the_cluster(tmp_path, monkeypatch, checkout):
     System(tmp_path, [], {})
     monkeypatch.setattr(unattended_upgrades, "APT_PROGRAM", str(tmp_path))
 
@@ -99,4 +99,6 @@ def test_the_remedy_for_unattended_upgrades_keeps_them_from_the_cluster(tmp_path
     assert unattended_upgrades.find_active(Node(), timeout=60) == ("unattended-upgrades",)
     remedy = LEAVE_OUT["unattended-upgrades"].replace("/etc/apt/apt.conf.d", f"{tmp_path}/none")
     Host().run("sh", "-c", remedy, timeout=60)
+    assert unattended_upgrades.find_active(Node(), timeout=60) == ()
+    shutil.copy(checkout / "cluster-templates/shared/apt/60kvmha.j2", tmp_path / "none/60kvmha")
     assert unattended_upgrades.find_active(Node(), timeout=60) == ()

@@ -177,6 +177,7 @@ def _system_files(description: ClusterDescription) -> Iterator[NodeFile]:
         condition="! grep -qrE --exclude=kvmha '/var/log/(corosync|pacemaker)/' /etc/logrotate.d",
         why="Two rules for one log would be an error; most packages bring theirs.",
     )
+    yield _same_named_file("apt/60kvmha", "/etc/apt/apt.conf.d/60kvmha", condition="[ -d /etc/apt/apt.conf.d ]")
 
 
 def _ups_files(description: ClusterDescription) -> Iterator[NodeFile]:
