@@ -82,6 +82,15 @@ def test_a_pool_without_replicas_stays_as_it_is():
     assert not world.nodes["n1"].part(Lvm).pools["vg1/pool"].zeroes_blocks
 
 
+def test_no_restore_writes_into_a_pool_that_does_not_zero():
+    world = run(large_chunks(), "snapshot create web1")
+    trim(world, FAR)
+    timers.stop(stop(world))
+    stop_zeroing(world, "n1")
+    for line in (RESTORE, "snapshot restore web1 --confirm web1"):
+        assert_refused(world, line, NO_ZEROING)
+
+
 def test_no_image_is_copied_to_a_volume_of_a_pool_that_does_not_zero():
     world = timers.stop(large_chunks())
     assert world.run("n1", "lvcreate", "--thin", "--virtualsize", f"{GIB}b", "--name", "own", "vg0/pool").rc == 0
