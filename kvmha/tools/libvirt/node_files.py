@@ -300,9 +300,8 @@ def _upload(
 
     def skip(_stream: Any, length: int, _opaque: Any) -> int:
         nonlocal at
+        _hash_hole(digest, at, length, on_bytes)
         at += length
-        _hash_zeros(digest, length)
-        on_bytes(at)
         return 0
 
     stream = connection.newStream(FROM_START)
@@ -327,9 +326,8 @@ def _download(libvirt: Any, connection: Any, volume: Any, on_bytes: Callable[[in
 
     def skip(_stream: Any, length: int, _opaque: Any) -> int:
         nonlocal at
+        _hash_hole(digest, at, length, on_bytes)
         at += length
-        _hash_zeros(digest, length)
-        on_bytes(at)
         return 0
 
     stream = connection.newStream(FROM_START)
@@ -348,10 +346,12 @@ def _next_data(fd: int, at: int, size: int) -> int:
         return size
 
 
-def _hash_zeros(digest: Any, length: int) -> None:
-    while length > 0:
-        digest.update(ZEROS[: min(length, CHUNK)])
-        length -= CHUNK
+def _hash_hole(digest: Any, start: int, length: int, on_bytes: Callable[[int], None]) -> None:
+    """Tell how far it is meanwhile: a hole of a terabyte takes longer than a copy may stand still."""
+    for at in range(start, start + length, CHUNK):
+        size = min(start + length - at, CHUNK)
+        digest.update(ZEROS[:size])
+        on_bytes(at + size)
 
 
 def _has_pool(connection: Any, folder: str) -> bool:
