@@ -63,9 +63,10 @@ def render_files(args: argparse.Namespace, host: Host) -> int:
     print(f"all steps: {out}/README.md")
     # Scripts bring no definitions of guests, and leave no record from which a later apply knows changes by hand.
     is_enough = args.flavour != "pcs" and all(guest.config for guest in wanted.guests)
-    command = f"sh {script}" if is_enough else advise(f"kvmha cluster apply {args.description}")
+    command = advise(("sh", script) if is_enough else ("kvmha", "cluster", "apply", args.description))
     if "libvirt/certificates.sh" in files:
-        print(f"for migrations: sh {out}/libvirt/certificates.sh FOLDER makes certificates; copy them to the nodes")
+        step = advise(("sh", f"{out}/libvirt/certificates.sh", "FOLDER"), "makes certificates")
+        print(f"for migrations: {step}; copy them to the nodes")
     print(
         "next: copy the folder to every node, and run there as root: sh node.sh, then sh libvirt/setup.sh; "
         f"then on {first}: {password}" + command

@@ -14,7 +14,7 @@ from tests.sim.guests import END, STOP
 from tests.sim.moments import held
 from tests.sim.pace import Pace
 from tests.sim.pair import fill_pool, pair
-from tests.sim.refusals import assert_refused
+from tests.sim.refusals import assert_refused, kill_before
 from tests.sim.test_full_pools import load_module, paused_pair
 from tests.sim.test_needless_restarts import actions, find, pass_time, served
 from tests.sim.tools import libvirt_xml
@@ -146,6 +146,15 @@ def test_the_pause_after_the_shutdown_is_no_failure():
         pass_time(world, 20)
         assert (find(world, "db1"), qemu.is_executing) == (qemu, False)
     assert command.done.out.endswith("db1: shut down\ndb1: stopped\n")
+
+
+def test_a_guest_boots_again_if_the_command_dies_between_its_shutdown_and_the_stop():
+    world = clusters.three_nodes()
+    world.guests.allow("db1", STOP)
+    qemu = find(world, "db1")
+    kill_before(world, "guest stop db1", *AFTER_THE_SHUTDOWN)
+    pass_time(world, 90)
+    assert (qemu.is_live, qemu.is_executing, read_mark(qemu)) == (True, True, "")
 
 
 def test_a_pause_after_the_death_of_such_a_command_lasts():

@@ -295,14 +295,24 @@ def test_a_snapshot_that_is_removed_after_it_was_chosen_is_not_restored(world):
 # -------------------------------------------------------------------- failures
 
 
-def test_a_guest_that_does_not_stop_is_not_written_and_may_run_on(world, monkeypatch):
-    monkeypatch.setattr(snapshot_restore, "STOP_LIMIT_S", 10.0)
+def test_a_guest_that_does_not_shut_down_keeps_its_power_and_its_data(world):
     world.part(Habits).ignore_power_button.add("web1")
     world.part(Habits).lack_agent.add("web1")
     writes = watch_writes(world)
+    assert "web1: has not shut down within 180 s, and runs on" in world.kvmha("n1", RESTORE, rc=1).err
+    assert (writes, invariants.find_leftovers(world), "web1: ends" in world.story()) == ([], [], False)
+
+
+def test_a_guest_that_does_not_stop_is_not_written_and_may_run_on(world, monkeypatch):
+    monkeypatch.setattr(snapshot_restore, "STOP_LIMIT_S", 10.0)
+    writes = watch_writes(world)
+    watch = world.on_step
+    world.on_step = lambda process, name: world.sleep(20) if "destroy web1" in name else watch(process, name)
     began = world.clock
     assert world.kvmha("n1", RESTORE, rc=1).err.count("is unfinished (its disks are as they were; the cluster starts")
-    assert (writes, invariants.find_leftovers(world), round(world.clock - began)) == ([], [], 10)
+    assert world.clock - began < 20
+    world.settle()
+    assert (writes, invariants.find_leftovers(world)) == ([], [])
 
 
 def test_a_restore_that_cannot_be_taken_back_either_keeps_the_guest_stopped_and_can_be_repeated(world):

@@ -34,6 +34,7 @@ from kvmha.tools.qemu import qemu_process
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from kvmha.actions.command_frame.frame import Operation
     from kvmha.actions.command_frame.progress import Say
     from kvmha.host import Host
     from kvmha.policy.guest import GuestState
@@ -49,6 +50,8 @@ DEFAULT_STOP_S = 20.0
 
 SHELL_AGENT_RESERVE_S = 5.0
 """Seconds before the timeout at which ocf:heartbeat:VirtualDomain cuts the power."""
+
+NOT_STOPPED = "the cluster does not stop it, and it boots again if it shuts down; the same command continues"
 
 RESUMABLE = ("user", "from snapshot", "ioerror")
 """libvirt's reasons for a pause that a person may end. The others belong to an operation, or to a failure."""
@@ -105,7 +108,7 @@ class GuestShutdown:
     def shut_down(self, say: Say, *, cuts_power: bool = False) -> Iterator[None]:
         """Have the guest shut down, or with ``cuts_power`` only halt it; the body has the cluster stop it.
 
-        If the cluster does not, the guest runs again. Raises NotShutDownError.
+        If the cluster does not, the guest runs again. This needs a command's frame. Raises NotShutDownError.
         """
         try:
             with self._giving_up():
@@ -126,6 +129,11 @@ class GuestShutdown:
 
     @contextlib.contextmanager
     def _giving_up(self) -> Iterator[None]:
+        """Take the mark back after an error, and tell the command's frame what is left then."""
+        operation: Operation = running_command.operation.get()
+        had_changed = operation.has_changed
+        remedy = operation.remedy
+        operation.remedy = NOT_STOPPED
         try:
             yield
         except BaseException as error:
@@ -133,10 +141,16 @@ class GuestShutdown:
                 if self._is_same_run():
                     self._libvirt.call_off_shutdown(self._identity)
             self._number = None
-            if isinstance(error, LibvirtError):
-                problem = about(self._name, f"cannot be shut down on {self._node}: {error}")
-                raise NotShutDownError(with_remedy(problem, self._power_cut)) from None
-            raise
+            if not isinstance(error, (LibvirtError, NotShutDownError)):
+                raise
+            operation.remedy = remedy
+            if not had_changed:
+                operation.note_reverted()
+            if isinstance(error, NotShutDownError):
+                raise
+            problem = about(self._name, f"cannot be shut down on {self._node}: {error}")
+            raise NotShutDownError(with_remedy(problem, self._power_cut)) from None
+        operation.remedy = remedy
 
     def _describe_own_stop(self) -> str:
         """Return what the cluster's stop does to a guest that is not asked before it; nothing for any other."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.policy.backup_records import ANSWERS
+from kvmha.remedy import advise
 from kvmha.tools.domain import parse_tree
 
 if TYPE_CHECKING:
@@ -28,6 +29,6 @@ def format_proof(guest: str, proof: ProofRecord, source: str = "") -> str:
 
 def format_consoles(copy: GuestCopy) -> str:
     """Return the line on how a copy is reached."""
-    command = f"kvmha guest console {copy.identity.name}"
+    command = advise(("kvmha", "guest", "console", copy.identity.name))
     has_screen = parse_tree(copy.xml).find("devices/graphics") is not None
     return f"{copy.guest}: console on this node: {command}{f'; its screen: {command} --vnc' if has_screen else ''}"

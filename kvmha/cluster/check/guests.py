@@ -267,7 +267,7 @@ def _check_guest_remark(facts: Facts) -> Iterator[RuleResult]:
                 chain=remark.reason,
                 by_hand=(
                     advise_step(
-                        f"virsh domblklist {names[remark.resource]}",
+                        ("virsh", "domblklist", names[remark.resource]),
                         "lists the guest's current disks",
                         node=remark.node,
                     ),

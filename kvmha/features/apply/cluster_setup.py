@@ -101,7 +101,7 @@ def _membership_errors(hosts: HostPreparation, path: str) -> Iterator[str]:
             verb = mark.partition(" ")[2] or ("replace" if name in listed else "add")
             yield with_remedy(
                 f"{name}: not a member of the cluster yet",
-                advise(f"kvmha node {verb} {name} {path}", place="on a member"),
+                advise(("kvmha", "node", verb, name, path), place="on a member"),
             )
     if here in members and apply_plan.read_live_cib(hosts.shell.host) is None:
         yield with_remedy(

@@ -191,12 +191,12 @@ class NodeJoin:
         if survey.joins and not is_continued:
             yield f"{node}: kvmha node {survey.joins.partition(' ')[2]} was interrupted (run that again)"
         elif self._verb == REPLACE and node not in listed:
-            yield with_remedy(f"{node}: not a node of the cluster", advise(f"kvmha node add {node} {path}"))
+            yield with_remedy(f"{node}: not a node of the cluster", advise(("kvmha", "node", "add", node, path)))
         elif node in self._hosts.list_hosts(MEMBER) and not is_continued:
             remedy = (
                 advise(f"kvmha pool repair {node}", condition="if it has new disks, run")
                 + "; to renew its files, run "
-                + advise(f"kvmha cluster setup {path}")
+                + advise(("kvmha", "cluster", "setup", path))
             )
             if not self._is_online(node):
                 remedy = (
@@ -209,7 +209,7 @@ class NodeJoin:
         elif self._verb == ADD and node in listed and not is_continued:
             yield with_remedy(
                 f"{node}: is a node of the cluster already",
-                "for a new host, run " + advise(f"kvmha node replace {node} {path}"),
+                "for a new host, run " + advise(("kvmha", "node", "replace", node, path)),
             )
         elif node in listed and "corosync" not in self._own_daemons() and self._is_in_ring(listed[node]):
             yield f"{node}: the old host is still a member, beside the new one (switch it off, and keep it off)"

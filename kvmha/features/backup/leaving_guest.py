@@ -15,7 +15,7 @@ from kvmha.errors import UserError
 from kvmha.interruption import Undisturbed
 from kvmha.ocf import state_file
 from kvmha.policy.guest_state import AWAKE, SHUT_DOWN_FILE
-from kvmha.remedy import about
+from kvmha.remedy import about, advise
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.kept_shutdown import GONE, LATE, KeptShutdown
 from kvmha.tools.qemu import qemu_process
@@ -46,9 +46,9 @@ class LeavingGuest:
         """Raise UserError if the guest cannot react to its power button, unless it was paused here."""
         state = qemu_process.read_status(self._host, self._identity)
         if state is not None and state.state not in AWAKE and not self._read_note():
-            remedy = f"virsh {'dompmwakeup' if state.state == 'pmsuspended' else 'resume'} {self._identity.name}"
+            remedy = advise(("virsh", "dompmwakeup" if state.state == "pmsuspended" else "resume", self._identity.name))
             raise UserError(
-                about(self._name, f"is {state.state} ({state.reason}), so it cannot shut down (first run {remedy})")
+                about(self._name, f"is {state.state} ({state.reason}), so it cannot shut down"), "first run " + remedy
             )
 
     @contextlib.contextmanager

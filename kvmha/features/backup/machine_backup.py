@@ -161,7 +161,7 @@ class _DomainBackup:
         name = self._name
         identity = self._identity
         if self._domain.is_saved:
-            remedy = "run " + advise(f"virsh start {identity.name}") + " first"
+            remedy = "run " + advise(("virsh", "start", identity.name)) + " first"
             raise UserError(about(name, "its memory is saved, and backups do not include saved memory"), remedy)
         if not self._is_active():
             backup = self._find_unchanged() or self.make()

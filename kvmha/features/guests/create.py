@@ -167,7 +167,7 @@ class _Creation:
             # Until it is in the cluster its definition is in a file.
             path = f"{FOLDER}/{new.name}.new.xml"
             host.write(path, machine, mode=0o600)
-            operation.remedy = "it is made, and " + advise(f"kvmha guest add {path}", "adds it")
+            operation.remedy = "it is made, and " + advise(("kvmha", "guest", "add", path), "adds it")
         finally:
             unfinished.remove_note(host, new.name)
         held_disks.release([disk.resource])

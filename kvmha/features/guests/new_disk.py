@@ -226,7 +226,7 @@ def read_image(host: Host, new: NewGuest) -> DiskFile | None:
             remedy = (
                 chmod
                 if catalog.name_image(path)
-                else "run " + advise(f"kvmha image add {path}") + ", then give the image's name"
+                else "run " + advise(("kvmha", "image", "add", path)) + ", then give the image's name"
             )
             raise UserError(about(new.name, f"{field}: {problem}"), remedy)
     return None

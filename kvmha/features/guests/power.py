@@ -16,7 +16,7 @@ from kvmha.actions.guest_config import failures, lost_configurations
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.actions.guest_config.guest_store import START_TIMEOUT_S, claim_guests, query_cluster
-from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
+from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, advise_power_cut
 from kvmha.actions.guest_data.running_guest import SHUTDOWN, RunningGuest
 from kvmha.actions.pools import waiting_writes
 from kvmha.cluster.facts.records import GUEST_AGENTS
@@ -55,8 +55,6 @@ REMEDIES = {
     "stop": "the cluster goes on stopping it; " + advise("kvmha guest start {guest}", "starts it again"),
     "restart": "the cluster starts it again once it has stopped; see " + advise("kvmha guest list"),
 }
-
-NOT_STOPPED = "the cluster does not stop it, and it boots again if it shuts down; the same command continues"
 
 BAN_S = 60
 """Seconds for which a restart bans its guest at a time: so long it stays stopped at most if the command is killed."""
@@ -495,17 +493,9 @@ class GuestPower:
     @contextlib.contextmanager
     def _shut_down(self, shutdowns: Sequence[GuestShutdown]) -> Iterator[None]:
         """Have the guests shut down; the body has the cluster stop them. Raises NotShutDownError."""
-        operation = self._operation
-        remedy = operation.remedy
-        operation.remedy = NOT_STOPPED
         with contextlib.ExitStack() as stack:
-            try:
-                for shutdown in shutdowns:
-                    stack.enter_context(shutdown.shut_down(self._options.report))
-            except NotShutDownError:
-                operation.note_reverted()
-                raise
-            operation.remedy = remedy
+            for shutdown in shutdowns:
+                stack.enter_context(shutdown.shut_down(self._options.report))
             yield
 
     def _query(self) -> ResourceStatus | None:

@@ -14,7 +14,7 @@ from kvmha.actions.command_frame.frame import UnfinishedError, operate
 from kvmha.actions.guest_config import failures, live_description, resource_change
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.actions.guest_config.guest_store import claim_guests, query_cluster
-from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
+from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, advise_power_cut
 from kvmha.actions.pools import waiting_writes
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description import stored_description
@@ -101,13 +101,7 @@ def remove_guest(
             options.report(f"{name}: stopping it")
             if is_kept:
                 _write_definition(host, live.root, domain)
-            with contextlib.ExitStack() as stack:
-                if shutdown is not None:
-                    try:
-                        stack.enter_context(shutdown.shut_down(options.report, cuts_power=is_forced))
-                    except NotShutDownError:
-                        operation.note_reverted()
-                        raise
+            with shutdown.shut_down(options.report, cuts_power=is_forced) if shutdown else contextlib.nullcontext():
                 _stop_guest(operation, host, name, is_down=shutdown is not None and shutdown.is_down)
             cib.apply_edit(host, edit)
     disks = tuple(disk.name for disk in unused)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import functools
 import re
+import shlex
 from typing import TYPE_CHECKING, Protocol
 
 from kvmha.actions.admission import definition, node_objections, safety
@@ -164,7 +165,7 @@ def _list_notes(store: GuestStore, after: Document, old: str, new: str) -> Itera
     for guest in described:
         yield "rename it in your cluster.yaml too"
         if guest.definition and params.get("domain") == new:
-            yield f"write its definition again: kvmha guest show {new} --xml > {guest.definition}"
+            yield f"write its definition again: kvmha guest show {new} --xml > {shlex.quote(guest.definition)}"
 
 
 def _copy_firmware(store: GuestStore, old: str, new_xml: str) -> None:

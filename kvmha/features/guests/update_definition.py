@@ -195,7 +195,7 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     if text == before:
         host.remove(path)
         return _query_update(host, name, is_changed=False)
-    problem = with_remedy(f"your text is in {path}", advise(f"kvmha guest edit {name} {path}", "stores it"))
+    problem = with_remedy(f"your text is in {path}", advise(("kvmha", "guest", "edit", name, path), "stores it"))
     try:
         with claim_guests(host, options, name, kind=CONTROL) as (operation, store):
             now = change.read_definitions(store.live.root).get(definition.parse(before, name).name)

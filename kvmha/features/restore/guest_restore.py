@@ -230,7 +230,7 @@ class _Restore:
         """The cluster would stop such a domain, or take it over and give it the restored disks at its next start."""
         if not self._guest.is_copy and (nodes := self._guest.store.list_running(planned)):
             remedy = "shut it down; or, to keep it as it is, run " + advise(
-                f"kvmha guest add {planned.definition.name}", node=nodes[0], place="there"
+                ("kvmha", "guest", "add", planned.definition.name), node=nodes[0], place="there"
             )
             raise UserError(about(planned.name, f"runs on {nodes[0]}, but the cluster does not know that"), remedy)
 

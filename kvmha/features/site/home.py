@@ -40,7 +40,10 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
             "to add it, run "
             + advise("kvmha site watch", place="there")
             + ", then "
-            + advise(f"kvmha backup restore --all --repository {home.settings.repository or 'ADDRESS'}", place="there")
+            + advise(
+                ("kvmha", "backup", "restore", "--all", "--repository", home.settings.repository or "ADDRESS"),
+                place="there",
+            )
             + f", then repeat this command; if you prefer a full copy, make {home.name} the standby site of "
             f"{home.standby}, and switch to it"
         )

@@ -201,7 +201,7 @@ class MachineStandby(Standby):
         if libvirt.kept_domain(new.name) is not None:
             raise UserError(
                 about(guest, f"libvirt has another domain {new.name}"),
-                advise(f"virsh domrename {new.name} NEW", "gives it another name", blanks=["NEW"]),
+                advise(("virsh", "domrename", new.name, "NEW"), "gives it another name", blanks=["NEW"]),
             )
         missing = (*find_missing_files(host, adapted.xml), *find_missing_objects(host, libvirt, adapted.xml, {}))
         if missing:

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.guest_data import overwritten_disks, snapshot_volumes, thin_replicas
+from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, advise_power_cut
 from kvmha.actions.guest_data.live_cluster import find_params
-from kvmha.actions.pools import held_disks
+from kvmha.actions.pools import held_disks, waiting_writes
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError, advise_again
 from kvmha.features.snapshots import snapshot_images
@@ -31,7 +32,7 @@ from kvmha.storage import layers
 from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks
+from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, pool_disks
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.qemu.qemu_nbd import STEP
 
@@ -144,12 +145,26 @@ class SnapshotRestore:
             )
         self._least_sizes = {name: size if name in replicated else 0 for name, size in sorted(snapshot.disks.items())}
         overwritten_disks.check_before_stop(host, guest, self._least_sizes)
+        self._shutdown = self._plan_shutdown(document)
         self._note = kept_stopped.read_stop_note(document.root, guest)
         """The disks that an earlier restore has left half written."""
         self._earlier_undo = kept_stopped.read_undo(document.root, guest)
         self._undo = kept_stopped.find_way_back(document.root, guest)
         self._earlier_order = kept_stopped.read_snapshot(document.root, guest)
         self._order = f"{snapshot.id} {WITH_DEFINITION}" if earlier else snapshot.id
+
+    def _plan_shutdown(self, document: Document) -> GuestShutdown | None:
+        """Return the shutdown of a guest that runs: the state that the restore keeps has all that it wrote."""
+        guest = self._guest
+        resource = self._cluster.resource(guest)
+        node = move_constraint.find_running_node(document.root, guest, resource.nodes if resource else ())
+        if not node:
+            return None
+        waiting_writes.refuse_guest_stop(self._host, document, guest, node)
+        power_cut = advise_power_cut("guest", "stop", guest, "--force")
+        shutdown = GuestShutdown(self._host, document, guest, node, power_cut=power_cut)
+        shutdown.refuse_paused()
+        return shutdown
 
     def _refuse_other_disks(self) -> None:
         """Raise UserError unless the snapshot is of exactly the disks that the guest has."""
@@ -197,8 +212,9 @@ class SnapshotRestore:
         guest = self._guest
         sizes = dict(self._image_sizes)
         with self._open_sources() as sources:
-            say(f"{guest}: waiting until the cluster has stopped it")
-            disks = self._stop_guest()
+            with self._shutdown.shut_down(say) if self._shutdown else contextlib.nullcontext():
+                say(f"{guest}: waiting until the cluster has stopped it")
+                disks = self._stop_guest()
 
             def write_disk(disk: GuestDisk, watch: Callable[[], None]) -> None:
                 if self._in_images is not None and disk.target in self._images.disks:

@@ -20,6 +20,9 @@ ARGUMENT = rf"--[a-z-]+|[^\s;,():`]*[{UNKNOWN}=/][^\s;,():`]*|[A-Z]{{2,}}\b|clus
 
 MENTION = re.compile(rf"kvmha ({'|'.join(main.VERBS)})(?![\w-])( [a-z][a-z-]*)?((?: (?:{ARGUMENT}))*)")
 
+MAY_HAVE_SPACES = re.compile(r"(path|file|folder|script|description|repository|(identity|definition)\.name)\b")
+"""Values that ``advise`` would split if they stood in a line."""
+
 PROSE = ("kvmha disk cannot", "kvmha lab go", "kvmha update in", "kvmha update installs")
 """Here the word after a verb is English."""
 
@@ -70,6 +73,12 @@ def text_of(node):
     return re.sub(r"\{\w*\}", UNKNOWN, node.value) if is_text else UNKNOWN
 
 
+def find_split_values(line):
+    parts = line.values if isinstance(line, ast.JoinedStr) else ()
+    values = (ast.unparse(each.value) for each in parts if isinstance(each, ast.FormattedValue))
+    return [value for value in values if MAY_HAVE_SPACES.search(value) and not value.startswith("shlex.")]
+
+
 def find_errors(node, *, in_refusal=False):
     """Yield line and mistake. A remedy is a whole command; another text may name one without its arguments."""
     if isinstance(node, (ast.JoinedStr, ast.Constant)):
@@ -87,6 +96,8 @@ def find_errors(node, *, in_refusal=False):
     if isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("advise", "advise_step"):
         children.remove(node.args[0])
         command = text_of(node.args[0])
+        for value in find_split_values(node.args[0]):
+            yield node.lineno, f"{command}: {value} may have spaces (give advise the words)"
         if command.startswith("kvmha ") and (error := find_error(shlex.split(command)[1:])):
             yield node.lineno, f"{command}: {error}"
     for child in children:
@@ -108,6 +119,7 @@ def test_each_command_in_the_source_passes_the_parser():
 @pytest.mark.parametrize(
     ("source", "expected"),
     [
+        ('advise(f"kvmha guest add {path}")', "path may have spaces"),
         ('advise("kvmha cluster apply")', "required: cluster.yaml"),
         ('advise(f"kvmha stop {guest}")', "invalid choice"),
         ('advise_step(("kvmha", "guest", "stop", guest, "--hard"))', "unrecognized arguments: --hard"),
