@@ -118,8 +118,13 @@ def test_a_guest_can_go_back_to_a_snapshot_that_it_had_at_its_backup(libvirt):
         pass
     libvirt.virsh("snapshot-create-as", "snapped", "before")
     with open_running_view(HOST, guest, base=base_of(first)) as (second, _check):
-        assert (second.base, second.checkpoint, second.disks[0].changed) == (None, "", None)
+        assert (second.base, second.disks[0].changed) == (None, None)
+    libvirt.write("snapped", 0, 1, 1)
+    with open_running_view(HOST, guest, base=base_of(second)) as (third, _check):
+        assert third.disks[0].changed == ((1 * MIB, PART),)
     libvirt.virsh("snapshot-revert", "snapped", "before")
+    with open_running_view(HOST, guest, base=base_of(third)) as (fourth, _check):
+        assert (fourth.disks[0].changed, read(fourth.disks[0], 1)) == (None, bytes(PART))
 
 
 JOB = """\

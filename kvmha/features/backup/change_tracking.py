@@ -18,7 +18,7 @@ from kvmha.host import CommandError
 from kvmha.policy.disk_snapshots import IMAGE_PREFIX
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable, memory_bitmaps
+from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable, hook, memory_bitmaps
 from kvmha.tools.libvirt.backup import BITMAP_CONTEXT, GuestBackup
 from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
 from kvmha.tools.nbd import nbd_export
@@ -34,8 +34,7 @@ if TYPE_CHECKING:
     from kvmha.tools.domain.disks import Disk
     from kvmha.tools.libvirt.backup import RunningDisk
 
-PREFIX = "kvmha-"
-"""What the names of our checkpoints and bitmaps begin with."""
+PREFIX = hook.BITMAP_PREFIX
 
 # How the names of the copies end, through which bitmaps in memory are read.
 LAST_COPY = "copy"
@@ -84,7 +83,7 @@ class ChangeTracker:
         self.identities = {target: identify_running(disks[target]) for target in disks if target in targets}
         self._start_in_images({target: disk for target, disk in disks.items() if disk.image.image_format == "qcow2"})
         for target, disk in disks.items():
-            if disk.image.image_format == "raw":
+            if disk.image.image_format in ("raw", "qcow2") and target not in self._has_new:
                 with _if_possible():
                     self._start_in_memory(target, disk)
         for target in sorted(self._has_new - (self._has_last if is_awaited else set())):
@@ -102,8 +101,9 @@ class ChangeTracker:
                 for name in set(qemu_img.parse_bitmaps(info)) - set(known):
                     found[name] = (*found.get(name, ()), target)
         # QEMU does not go back to a snapshot of an image that has a bitmap: the guest would end instead.
-        # Before it goes back to one of ours, kvmha removes the bitmaps.
-        tracked = [target for target in disks if self.identities.get(target) and not has_snapshots]
+        # So a bitmap lasts only where it can be removed in time; the others are in memory, and end with their QEMU.
+        lasting = (target for target, disk in disks.items() if hook.can_open(disk) and not has_snapshots)
+        tracked = [target for target in lasting if self.identities.get(target)]
         for target in tracked:
             name = f"{self._last}-{target}"
             with _if_possible():

@@ -1,5 +1,7 @@
 """libvirt's hook: make the bridges of a guest's VLANs, and on the target of a migration promote its DRBD disks.
 
+It also lets a guest go back to a snapshot of libvirt (snapshot_revert).
+
 Pacemaker has no action on the target before the guest has arrived, and a migration must not need ssh. The source names
 the disks in the guest's mark. libvirt waits for the hook, so the hook must not call libvirt; and it takes what the hook
 prints for a new definition.
@@ -17,6 +19,7 @@ from kvmha.ocf.env import OcfEnv
 from kvmha.policy.dual_primary_rules import TARGET
 from kvmha.resources.drbd import dual_primary
 from kvmha.resources.drbd.held_role import HeldRole
+from kvmha.resources.virtual_domain import snapshot_revert
 from kvmha.resources.virtual_domain.drbd_disks import HOOK_PREFIX, for_each
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.network import bridges
@@ -39,12 +42,14 @@ def main() -> NoReturn:
 def run(arguments: list[str], xml: str, host: Host) -> int:
     """Handle one call: GUEST OPERATION, with the guest's definition. The reason of a failure goes to the source."""
     if arguments[1:2] == ["prepare"]:
+        snapshot_revert.remove_bitmaps(host, arguments[0], xml)
         return _make_bridges(host, xml)
     instance, source, resources = qemu_process.parse_drbd_mark(xml)
     env = OcfEnv(action="migrate_from", instance=instance, migrate_source=source)
     if arguments[1:2] == ["release"]:
         _release(host, env, [name for name in resources if dual_primary.migration_side(host, name) == TARGET])
     elif arguments[1:2] == ["migrate"]:
+        snapshot_revert.note_arrival(host, arguments[0])
         roles = [HeldRole(host, resource, env, timeout=PROMOTION_LIMIT) for resource in resources]
         try:
             with contextlib.ExitStack() as locks:

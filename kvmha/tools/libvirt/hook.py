@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from kvmha.host import Host
+    from kvmha.tools.domain.disks import Disk
 
 PATH = "/etc/libvirt/hooks/qemu.d/kvmha"
 
@@ -16,6 +17,23 @@ REMEDY = "upgrade kvmha there; after pip also kvmha install-agents"
 
 VLAN_MARK = "the bridges of its VLANs"
 """Words of a hook that makes them."""
+
+SNAPSHOTS = "/var/lib/libvirt/qemu/snapshot"
+"""Has a folder for each domain, with a file for each snapshot that libvirt knows."""
+
+BITMAP_PREFIX = "kvmha-"
+"""What the names of our checkpoints and bitmaps begin with."""
+
+
+def has_snapshots(host: Host, domain: str) -> bool:
+    """Tell without a call of libvirt whether a domain may have snapshots of libvirt."""
+    return bool(host.list_names(f"{SNAPSHOTS}/{domain}"))
+
+
+def can_open(disk: Disk) -> bool:
+    """Tell whether the hook can remove a bitmap from a disk's qcow2 image: it gets no volume or secret from libvirt."""
+    is_direct = disk.image.kind in ("file", "block") and not disk.image.encryption
+    return is_direct and disk.is_written and disk.image.image_format == "qcow2"
 
 
 def makes_vlans(node: Host) -> bool:
