@@ -80,6 +80,7 @@ def reach(host: Host, disk: Disk, *, write: bool) -> Iterator[BlockAccess]:
             secret_files=tuple(_secret_file(host, secret, stack) for secret in secrets),
             launcher=launcher_for(host, disk.path, write=write) if disk.path else (),
             is_device=image.kind == "block",
+            is_secret=any(each.encryption for each in disk.images),
         )
 
 

@@ -20,6 +20,7 @@ from kvmha.features.backup.change_tracking import ChangeTracker
 from kvmha.interruption import Undisturbed
 from kvmha.policy.units import MIB
 from kvmha.record import Record
+from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import BACKUP, LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.backup import (
     BackupOrder,
@@ -28,7 +29,7 @@ from kvmha.tools.libvirt.backup import (
     socket_path,
 )
 from kvmha.tools.nbd import nbd_export
-from kvmha.tools.qemu import qemu_process
+from kvmha.tools.qemu import qemu_process, scratch_images
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -90,8 +91,7 @@ def open_running_view(
     on_planned()
     if has_old_job:
         _abort(host, libvirt, guest)
-    for path in _list_old_scratch(folder):
-        host.remove(path)
+    _remove_scratch(host, folder)
     watch = _Watch(host, uri, guest, folder, disks, reserve)
     watch.check_room()
     tracker = ChangeTracker(host, uri, lambda: LONGEST, guest, base.checkpoint if base is not None else "")
@@ -99,8 +99,9 @@ def open_running_view(
     try:
         tracker.start([disk.target for disk in disks], is_awaited=is_awaited)
         disks = tuple(disk.replace(since=tracker.find_since(disk.target)) for disk in disks)
-        at = host.wall_clock()
-        order, is_frozen = _start_job(host, libvirt, guest, uri, BackupOrder(disks=disks, folder=folder), freeze=freeze)
+        with _with_scratch_key(host, libvirt, guest, BackupOrder(disks=disks, folder=folder)) as order:
+            at = host.wall_clock()
+            order, is_frozen = _start_job(host, libvirt, guest, uri, order, freeze=freeze)
         watch.start()
         with watch.naming_reason():
             view = _describe_guest(host, libvirt, guest, order, tracker, base)
@@ -154,6 +155,7 @@ def end_dead_jobs(host: Host) -> None:
         folder = os.path.dirname(qemu_process.monitor_path(host, guest)) if guest is not None else ""
         if guest is not None and folder and libvirt.backup_socket(guest) == socket_path(folder):
             _abort(host, libvirt, guest)
+            _remove_scratch(host, folder)
 
 
 def _has_old_job(libvirt: GuestBackup, guest: GuestIdentity, folder: str) -> bool:
@@ -173,6 +175,33 @@ def _list_old_scratch(folder: str) -> list[str]:
     After a boot libvirt may give a guest the same folder again, and begins no job whose scratch file exists.
     """
     return glob.glob(scratch_path(f"{glob.escape(os.path.dirname(folder))}/*", "*"))
+
+
+def _remove_scratch(host: Host, folder: str) -> None:
+    """Remove the scratch files of ended jobs: libvirt removes only those that it has made."""
+    for path in _list_old_scratch(folder):
+        host.remove(path)
+
+
+@contextlib.contextmanager
+def _with_scratch_key(
+    host: Host, libvirt: GuestBackup, guest: GuestIdentity, order: BackupOrder
+) -> Iterator[BackupOrder]:
+    """Give the order with encrypted scratch files if the guest has an encrypted disk. Then only QEMU has their key."""
+    disks = parse_hard_disks(libvirt.live_definition(guest) or "<domain/>")
+    if not any(image.encryption for disk in disks.values() for image in disk.images):
+        yield order
+        return
+    with scratch_images.new_key() as key:
+        for disk in order.disks:
+            key.create_image(host, scratch_path(order.folder, disk.target), disk.size)
+        secret = libvirt.add_secret(key.value)
+    try:
+        yield order.replace(secret=secret)
+    finally:
+        # It ends with libvirt's daemon too.
+        with contextlib.suppress(LibvirtError):
+            libvirt.remove_secret(secret)
 
 
 def _abort(host: Host, libvirt: GuestBackup, guest: GuestIdentity) -> None:
@@ -271,6 +300,7 @@ def _clean_up(
         try:
             if libvirt.backup_socket(guest) == socket_path(folder):
                 _abort(host, libvirt, guest)
+            _remove_scratch(host, folder)
             tracker.end(is_stored=is_stored)
             return
         except LibvirtUnreachable:

@@ -118,7 +118,7 @@ def store_seed(
     sockets: Sequence[str], make_files: Callable[[CloudInit], Mapping[str, str]], *, has_address: bool
 ) -> str:
     """Leave a seed on the disks at these sockets of NBD; return why they cannot take one. Raises CommandError."""
-    with launched(sockets, is_written=True) as handle:
+    with launched(sockets) as handle:
         if obstacle := mount_linux(handle):
             return obstacle
         found = inspect(handle)

@@ -179,15 +179,18 @@ def import_binding() -> Any:
 
 @contextlib.contextmanager
 def opened(sockets: Sequence[str]) -> Iterator[GuestFiles]:
-    """Give the file systems of the raw disks at these sockets of NBD. Raises GuestFilesError, CommandMissing."""
-    with launched(sockets, is_written=False) as handle:
+    """Give the file systems of the raw disks at these sockets of NBD. Raises GuestFilesError, CommandMissing.
+
+    Their server takes what the replay of a journal writes, and throws it away: libguestfs would keep that in clear.
+    """
+    with launched(sockets) as handle:
         yield GuestFiles(handle)
 
 
 @contextlib.contextmanager
-def launched(sockets: Sequence[str], *, is_written: bool) -> Iterator[Any]:
+def launched(sockets: Sequence[str]) -> Iterator[Any]:
     """Give libguestfs's own handle for such disks. Raises GuestFilesError, CommandMissing."""
-    # Its own folder is open to all users, and has what the replay of a file system's journal writes.
+    # Its own folder is open to all users.
     with tempfile.TemporaryDirectory(prefix="kvmha-guestfs-") as folder, own_errors(), contextlib.ExitStack() as stack:
         handle = import_binding().GuestFS(python_return_dict=True)
         stack.callback(handle.close)
@@ -196,7 +199,7 @@ def launched(sockets: Sequence[str], *, is_written: bool) -> Iterator[Any]:
         if handle.get_backend().startswith("libvirt"):
             handle.set_backend("direct")
         for socket in sockets:
-            handle.add_drive_opts("", format="raw", protocol="nbd", server=[f"unix:{socket}"], readonly=not is_written)
+            handle.add_drive_opts("", format="raw", protocol="nbd", server=[f"unix:{socket}"])
         handle.launch()
         yield handle
 

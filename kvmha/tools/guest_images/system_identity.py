@@ -66,7 +66,7 @@ def renew(host: Host, sockets: Sequence[str], name: str, *, has_seed: bool) -> S
     cloud-init is switched on again if there is a seed, or if a first boot with one has switched it off: the addresses
     that it has set then are those of the origin, and for the origin's cards.
     """
-    with launched(sockets, is_written=True) as handle:
+    with launched(sockets) as handle:
         if obstacle := mount_linux(handle):
             return System(obstacle="it is not Linux; run sysprep in it" if obstacle == WINDOWS else obstacle)
         _renew_machine_id(handle)

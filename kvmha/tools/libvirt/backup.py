@@ -84,6 +84,8 @@ class BackupOrder(Record):
     folder: str
     """Where socket and scratch files are made."""
     prefix: str = PREFIX
+    secret: str = ""
+    """The UUID of the secret for the scratch files, which are there already; empty if libvirt makes plain ones."""
 
 
 class GuestBackup(Libvirt):
@@ -103,12 +105,27 @@ class GuestBackup(Libvirt):
     def start_backup(self, guest: GuestIdentity, order: BackupOrder) -> None:
         """Begin a job that serves each disk under its target's name. Raises LibvirtError."""
 
-        def act(_libvirt: Any, domain: Any) -> bool:
-            domain.backupBegin(backup_xml(order), None, 0)
+        def act(libvirt: Any, domain: Any) -> bool:
+            flags = libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL if order.secret else 0
+            domain.backupBegin(backup_xml(order), None, flags)
             return True
 
         if not self._on_domain(guest, act, limit=BEGIN_LIMIT):
             raise LibvirtError(f"says: {guest.label} is no longer on this node")
+
+    def add_secret(self, value: bytes) -> str:
+        """Have libvirt keep a passphrase in its memory, and tell it to nobody; return its UUID. Raises LibvirtError."""
+
+        def define(_libvirt: Any, connection: Any) -> str:
+            secret = connection.secretDefineXML("<secret ephemeral='yes' private='yes'/>", 0)
+            secret.setValue(value, 0)
+            return str(secret.UUIDString())
+
+        return self._call(define)
+
+    def remove_secret(self, uuid: str) -> None:
+        """Have libvirt forget a secret. Raises LibvirtError."""
+        self._call(lambda _libvirt, connection: connection.secretLookupByUUIDString(uuid).undefine())
 
     def backup_socket(self, guest: GuestIdentity) -> str | None:
         """Return the socket of the guest's backup job, empty for one that serves nothing there; None without a job."""
@@ -252,11 +269,14 @@ def backup_xml(order: BackupOrder) -> str:
     from xml.sax.saxutils import quoteattr
 
     disks = []
+    key = f"<secret type='passphrase' uuid='{order.secret}'/>"
+    encryption = f"<encryption format='luks'>{key}</encryption>" if order.secret else ""
     for disk in order.disks:
         since = f" backupmode='incremental' incremental={quoteattr(disk.since)}" if disk.since else ""
         disks.append(
             f"<disk name={quoteattr(disk.target)} backup='yes' type='file'{since} exportname={quoteattr(disk.target)}>"
-            f"<scratch file={quoteattr(scratch_path(order.folder, disk.target, order.prefix))}/></disk>"
+            f"<scratch file={quoteattr(scratch_path(order.folder, disk.target, order.prefix))}>"
+            f"{encryption}</scratch></disk>"
         )
     socket = quoteattr(socket_path(order.folder, order.prefix))
     return (

@@ -29,6 +29,8 @@ class BlockAccess(Record):
     launcher: tuple[str, ...] = ()
     """What stands before the command, if the disk's server refuses it to root."""
     is_device: bool = False
+    is_secret: bool = False
+    """What the guest sees must not lie on the host in clear."""
 
     def arguments(self, **more: object) -> tuple[str, ...]:
         """Return the secrets and, last, the disk as arguments; ``more`` are further options of its top layer."""

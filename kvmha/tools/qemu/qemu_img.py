@@ -187,10 +187,10 @@ def parse_chain(out: str) -> tuple[tuple[str, str], ...]:
     return tuple(chain)
 
 
-def create_argv(path: str, image_format: str, size: int) -> tuple[str, ...]:
+def create_argv(path: str, image_format: str, size: int, *options: str) -> tuple[str, ...]:
     """Return the command that makes an empty image of that many bytes in the place of any file, for its owner alone."""
     script = 'umask 077 && "$@" && chmod 600 -- "$0"'
-    return ("sh", "-c", script, path, PROGRAM, "create", "-q", "-f", image_format, path, str(size))
+    return ("sh", "-c", script, path, PROGRAM, "create", "-q", "-f", image_format, *options, path, str(size))
 
 
 def resize_argv(path: str, image_format: str, size: int) -> tuple[str, ...]:

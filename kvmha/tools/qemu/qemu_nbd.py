@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from kvmha import COPY_MARK
 from kvmha.host import CommandError, ending_with_us
 from kvmha.tools.nbd import nbd_export
+from kvmha.tools.qemu import scratch_images
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -27,6 +28,9 @@ PROGRAM = "qemu-nbd"
 
 LOCKED = "Is another process using the image"
 """QEMU's words for an image that has a lock."""
+
+SCRATCH = "/var/tmp"
+"""Where QEMU has its own overlays too."""
 
 START_LIMIT = 60.0
 END_LIMIT = 2.0
@@ -164,8 +168,7 @@ def open_overlay(host: Host, access: BlockAccess) -> Iterator[tuple[OpenImage, s
 
     Raises ImageError, CommandMissing.
     """
-    options = ("--snapshot", "--persistent", "--shared", "2", *access.arguments())
-    with _run_server(host, access, *options) as (image, uri, pid):
+    with _run_overlay(host, access) as (image, uri, pid):
         yield image, uri
         image.disconnect()
         host.kill(pid, signal.SIGTERM, still=lambda: True, wait=END_LIMIT)
@@ -180,8 +183,8 @@ def serve_scratch(
     The disk is opened for reading. ``labels`` are SELinux's for the socket and its file. Gives a call that raises
     ImageError once the server has ended. Raises ImageError, CommandError.
     """
-    options = ("--snapshot", "--persistent", "--shared", "2", *((f"--selinux-label={labels[0]}",) if labels else ()))
-    with _run_server(host, access, *options, *access.arguments(), socket=socket) as (image, _uri, pid):
+    options = (f"--selinux-label={labels[0]}",) if labels else ()
+    with _run_overlay(host, access, *options, socket=socket) as (image, _uri, pid):
         image.disconnect()
         os.chown(socket, owner, -1)
         if labels:
@@ -195,6 +198,37 @@ def serve_scratch(
             yield check
         finally:
             host.kill(pid, signal.SIGTERM, still=lambda: True, wait=END_LIMIT)
+
+
+@contextlib.contextmanager
+def _run_overlay(
+    host: Host, access: BlockAccess, *options: str, socket: str = ""
+) -> Iterator[tuple[OpenImage, str, int]]:
+    """Run a server whose writes go to a file without a name; for a secret disk that has a key which nobody keeps."""
+    options = ("--persistent", "--shared", "2", *options)
+    with contextlib.ExitStack() as stack:
+        with contextlib.ExitStack() as until_open:
+            if access.is_secret:
+                options += until_open.enter_context(_encrypted_overlay(host, access)).arguments()
+            else:
+                options += ("--snapshot", *access.arguments())
+            server = stack.enter_context(_run_server(host, access, *options, socket=socket))
+        yield server
+
+
+@contextlib.contextmanager
+def _encrypted_overlay(host: Host, access: BlockAccess) -> Iterator[BlockAccess]:
+    with serve_image(host, access) as (_uri, size):
+        pass
+    with scratch_images.new_key() as key, tempfile.NamedTemporaryFile(prefix="kvmha-scratch-", dir=SCRATCH) as file:
+        key.create_image(host, file.name, size)
+        options = {
+            "driver": "qcow2",
+            "file": {"driver": "file", "filename": file.name, "cache": {"direct": False, "no-flush": True}},
+            "encrypt": {"format": "luks", "key-secret": f"secret{len(access.secret_files)}"},
+            "backing": access.options,
+        }
+        yield access.replace(options=options, secret_files=(*access.secret_files, key.path))
 
 
 @contextlib.contextmanager
