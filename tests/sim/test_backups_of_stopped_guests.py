@@ -135,6 +135,8 @@ def test_a_shutdown_from_inside_is_backed_up():
 @pytest.mark.parametrize(
     "line",
     [
+        "snapshot restore db1 --confirm db1",
+        "backup restore db1 --confirm db1 --id {first}",
         "backup remove db1 {last} --confirm db1",
         "disk add db1 8M pool=one",
     ],

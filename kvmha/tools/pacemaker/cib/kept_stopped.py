@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.errors import UserError
 from kvmha.record import Record
 from kvmha.remedy import about, advise
-from kvmha.tools.pacemaker.cib import editor
+from kvmha.tools.pacemaker.cib import editor, stopped_backups
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -50,6 +50,8 @@ def stop_resources(
 ) -> None:
     """Stop resources, by a block of their own that ``cancel_stop`` removes; ``note`` is kept there, and says why."""
     for name in names:
+        # Each command that writes to the disks of a stopped guest passes here first.
+        stopped_backups.mark_changed(root, name)
         element = editor.find_element(root, name)
         if element is not None and not is_kept_stopped(root, name):
             values = {"target-role": "Stopped", LEAVING: note, **({SNAPSHOT: snapshot} if snapshot else {})}
