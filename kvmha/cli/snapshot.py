@@ -45,7 +45,7 @@ def create(args: argparse.Namespace, host: Host) -> int:
             raise UserError("--due: cannot be used with --name or --note (name a guest instead of --due)")
         timer = SnapshotTimer(host, is_dry_run=args.dry_run)
         timer.run()
-        return _print_created(args, timer.created, timer.removed, timer.problems)
+        return _print_created(args, timer.created, timer.removed, timer.problems, timer.extended)
     cluster = cluster_source.gather_live_snapshot(host)
     node = find_node(host, cluster, args.guest)
     if node != own_name(host):
@@ -69,7 +69,11 @@ def _list_options(args: argparse.Namespace) -> list[str]:
 
 
 def _print_created(
-    args: argparse.Namespace, created: Sequence[NewSnapshot], removed: Sequence[DiskSnapshot], problems: Sequence[str]
+    args: argparse.Namespace,
+    created: Sequence[NewSnapshot],
+    removed: Sequence[DiskSnapshot],
+    problems: Sequence[str],
+    extended: Sequence[str] = (),
 ) -> int:
     """Print what was done, except for the timer, which runs every minute; return the exit code."""
     report = start_report(args)
@@ -82,6 +86,8 @@ def _print_created(
             called = f" ({args.name})" if args.name else ""
             report.step(f"{snapshot.guest}: snapshot {snapshot.id}{called} {place}, file systems {_state(snapshot)}")
     if args.dry_run:
+        for text in extended:
+            report.step(f"would extend {text}")
         for snapshot in removed:
             report.step(f"{snapshot.guest}: would remove snapshot {snapshot.id} on this node")
     code = _report(problems)

@@ -24,7 +24,7 @@ UNDO = "undo"
 UNDO_DAYS = 3
 UNDO_KEPT_S = UNDO_DAYS * 86_400
 
-# In a pool that is fuller, no snapshot is made; and snapshots are removed.
+# In a pool that is fuller, no snapshot is made; and those of timers are removed.
 CREATE_LIMIT_PERCENT = 80
 KEEP_LIMIT_PERCENT = 90
 
@@ -53,6 +53,11 @@ class DiskSnapshot(Record):
     is_frozen: bool = False
     is_complete: bool = False
     """It has all disks, and their replicas were current while it was made."""
+
+    @property
+    def is_by_person(self) -> bool:
+        """Whether a person has made it, or a person's restore: no timer can make it again."""
+        return self.kind in (MANUAL, UNDO)
 
 
 class ImageSnapshot(Record):
@@ -151,4 +156,4 @@ def choose_expired_undos(
 
 def order_for_removal(snapshots: Iterable[DiskSnapshot]) -> list[DiskSnapshot]:
     """Return snapshots in the order in which they make room: the oldest first, and those of people last."""
-    return sorted(snapshots, key=lambda snapshot: (snapshot.kind in (MANUAL, UNDO), snapshot.at))
+    return sorted(snapshots, key=lambda snapshot: (snapshot.is_by_person, snapshot.at))

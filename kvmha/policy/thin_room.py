@@ -48,3 +48,12 @@ def is_about_to_fill(space: Space, *, used_before: int, elapsed_s: float) -> boo
 def has_room_again(space: Space, *, free_at_pause: int) -> bool:
     """Tell whether paused guests may go on. That they have stopped writing is no reason."""
     return not space.is_tight or space.free >= free_at_pause + space.reserve
+
+
+def list_extensions(size: int, free: int) -> list[int]:
+    """Return the bytes by which to extend a part of a pool, in the order in which they are tried.
+
+    A pool never shrinks, so it gets an eighth at a time. LVM may need more than it adds: for a mirror, or for metadata.
+    """
+    most = min(size // 8, free)
+    return [more for more in (most // 512 * 512, most // 1024 * 512, most // 2048 * 512) if more]

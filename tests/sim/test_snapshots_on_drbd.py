@@ -77,12 +77,12 @@ def test_the_timer_makes_one_and_removes_the_one_that_is_too_many(world):
     assert world.kvmha("n1", "snapshot create --due", rc=0).out == ""
 
 
-def test_the_timer_empties_a_pool_that_is_nearly_full_but_keeps_a_clone_and_sends_an_alert(world):
+def test_the_timer_empties_a_pool_that_is_full_but_keeps_a_clone_and_sends_an_alert(world):
     timers.stop(world, "kvmha-snapshot.timer")
     clone = ("lvcreate", "--snapshot", "--setactivationskip", "n", "--addtag=kvmha-disk=0123456789ab")
     assert world.run("n1", *clone, "--name", "web2-vda", f"vg0/{VDA}").rc == 0
     assert [row["id"] for row in list_snapshots(world)] == [find_snapshot()]
-    fill_pool(world, "n1", 95)
+    fill_pool(world, "n1", 100)
     for result in dry_then_real(world, "snapshot create --due"):
         assert [old["id"] for old in result["removed"]] == [find_snapshot()]
     assert (count(world), "vg0/web2-vda" in world.nodes["n1"].part(Lvm).volumes) == ([0, 1], True)

@@ -1,5 +1,7 @@
 """Pause the guests of a thin pool of this node just before it is full, and resume them when there is room.
 
+Snapshots give way first.
+
 A pool that fills up between two runs lets its writes wait without a limit: an error would detach the replicas on all
 nodes. No guest is paused then: QEMU would wait for its writes, and hold a thread of libvirt meanwhile.
 
@@ -11,10 +13,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha import alert
+from kvmha.actions.guest_data.pool_room import PoolRoom
 from kvmha.actions.pools import absent_nodes, measurement
 from kvmha.actions.pools.live_pools import open_pools
 from kvmha.errors import UserError
 from kvmha.features.reconcile.blocked_guests import has_copy_on
+from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.policy import guest_state, pool_state, pool_users, thin_room
 from kvmha.tools.block import thin_pools
@@ -28,6 +32,7 @@ if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
     from kvmha.policy.guest import GuestState
     from kvmha.policy.pools import PoolDisk
+    from kvmha.tools.block.lvm import ThinPool
     from kvmha.tools.block.thin_pools import PoolSpace
 
 STATE_FILE = "thin-pools"
@@ -56,6 +61,8 @@ def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> b
     resumed = [guest for guest in waiting if _resume(context, guest, spaces, say, errors)]
     guards = [_PoolGuard(context, [disk for disk in disks if disk.place == place], say) for place in spaces]
     has_changed = [guard.run(space) for guard, space in zip(guards, spaces.values())]
+    for guard in guards:
+        guard.room.send_alerts()
     if resumed or any(has_changed):
         # kvmha status shows the last sample.
         measurement.measure_pools(open_pools(host, say))
@@ -120,6 +127,16 @@ def _may_have_copy(context: MigrationContext, guest: GuestResource) -> bool:
     return has_copy_on(guest, set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status))
 
 
+def _list_short_parts(space: PoolSpace, growth: Mapping[str, int], elapsed_s: float) -> list[str]:
+    """Return the parts of a pool that are about to fill, if they go on to grow by so many blocks in that time."""
+    parts: dict[str, thin_room.Space] = {part: getattr(space, part) for part in PARTS}
+    return [
+        name
+        for name, part in parts.items()
+        if thin_room.is_about_to_fill(part, used_before=part.used - growth[name], elapsed_s=elapsed_s)
+    ]
+
+
 class _PoolGuard:
     """One look at a pool. A guest that libvirt does not pause holds up no other."""
 
@@ -129,6 +146,7 @@ class _PoolGuard:
         self._disks = disks
         self._say = say
         self._place = disks[0].place
+        self.room = PoolRoom(self._host)
         self.errors: list[str] = []
 
     def run(self, space: PoolSpace) -> bool:
@@ -148,18 +166,44 @@ class _PoolGuard:
             host.sleep(SECOND_LOOK_S)
             space = thin_pools.query_spaces(host, [place]).get(place, space)
         elapsed_s = max(host.now() - float(before["at"]), SECOND_LOOK_S)
+        growth = {part: getattr(space, part).used - int(before[part]) for part in PARTS}
         self._note(space)
+        if space.is_full or _list_short_parts(space, growth, elapsed_s):
+            space = self._make_room(space, growth, elapsed_s)
         if space.is_full:
             if not last.get("full"):
                 self._alert("is full, and takes no more writes", "data" if not space.data.free else "metadata")
             return not last.get("full")
-        for part in PARTS:
-            if thin_room.is_about_to_fill(getattr(space, part), used_before=int(before[part]), elapsed_s=elapsed_s):
-                paused = [guest.name for guest in _list_guests(self._context) if self._pause(guest, space, part)]
-                if paused:
-                    self._alert(f"is nearly full; paused until there is free space: {', '.join(paused)}", part)
-                    return True
-        return bool(not last or last.get("full"))
+        for part in _list_short_parts(space, growth, elapsed_s):
+            paused = [guest.name for guest in _list_guests(self._context) if self._pause(guest, space, part)]
+            if paused:
+                self._alert(f"is nearly full; paused until there is free space: {', '.join(paused)}", part)
+                return True
+        return bool(not last or last.get("full") or self.room.removed or self.room.extended)
+
+    def _make_room(self, space: PoolSpace, growth: Mapping[str, int], elapsed_s: float) -> PoolSpace:
+        """Extend the pool or remove snapshots, as far as that spares the guests a pause; return its space then."""
+
+        def query_space() -> PoolSpace:
+            return thin_pools.query_spaces(self._host, [self._place]).get(self._place, space)
+
+        def is_urgent(pool: ThinPool) -> bool:
+            now = query_space()
+            is_short = not (now.data.free and now.metadata.free) or _list_short_parts(now, growth, elapsed_s)
+            return pool.name == self._place and bool(is_short)
+
+        try:
+            self.room.make_room(is_urgent)
+        except (CommandError, UserError, OSError) as error:
+            self.errors.append(f"no room was made in {self._place}: {error}")
+        for text in self.room.extended:
+            self._say(f"extended {text}")
+        for snapshot in self.room.removed:
+            self._say(f"{snapshot.guest}: snapshot {snapshot.id} removed, as its thin pool is nearly full")
+        if self.room.removed or self.room.extended:
+            space = query_space()
+            self._note(space)
+        return space
 
     def _note(self, space: PoolSpace) -> dict[str, str]:
         values = {part: str(getattr(space, part).used) for part in PARTS}

@@ -9,24 +9,23 @@ import contextlib
 import math
 from typing import TYPE_CHECKING
 
-from kvmha import alert
 from kvmha.actions.backup_store import cluster_records
-from kvmha.actions.command_frame.frame import operate
-from kvmha.actions.guest_data import live_cluster, removed_snapshots, snapshot_volumes
+from kvmha.actions.guest_data import live_cluster, pool_room
 from kvmha.actions.guest_data.thin_replicas import NotThinError
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.snapshots import interrupted_restores, new_snapshot
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecords
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.nodes.lock import HeldError
+from kvmha.ocf import state_file
 from kvmha.policy import backup_plan, disk_snapshots
-from kvmha.policy.claims import READ
-from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, TIMER, UNDO, UNDO_KEPT_S
+from kvmha.policy.disk_snapshots import TIMER, UNDO, UNDO_KEPT_S
+from kvmha.policy.thin_room import TIGHT_PERCENT
 from kvmha.policy.units import parse_duration
-from kvmha.tools import drbd
+from kvmha.tools.block.thin_pools import NO_SPACE_TIMEOUT
 from kvmha.tools.pacemaker import cib, pacemaker_errors
 from kvmha.tools.pacemaker.cib import kept_stopped, undo_snapshots
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
@@ -34,15 +33,17 @@ from kvmha.tools.systemd import timer_rest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from contextlib import AbstractContextManager
 
-    from kvmha.actions.command_frame.frame import Operation
     from kvmha.actions.guest_data.snapshot_create import NewSnapshot
     from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot
     from kvmha.policy.disk_snapshots import DiskSnapshot, ImageSnapshot
+    from kvmha.tools.block.lvm import ThinPool
     from kvmha.tools.pacemaker.cib import Document
+
+STATE_FILE = "pools-with-snapshots"
+"""Of a nearly full pool with a snapshot of a person: the percent ``used`` at the last run."""
 
 
 class SnapshotTimer:
@@ -53,6 +54,8 @@ class SnapshotTimer:
         self._is_dry_run = is_dry_run
         self.created: list[NewSnapshot] = []
         self.removed: list[DiskSnapshot] = []
+        self.extended: list[str] = []
+        self._has_grown: dict[str, bool] = {}
         self.problems: list[str] = []
         # Something may be due that this run has left to the next one.
         self._rest = timer_rest.TimerRest(host, timer_rest.SNAPSHOT)
@@ -80,29 +83,30 @@ class SnapshotTimer:
             self._rest.last_until(due_at)
 
     def _make_room(self) -> None:
-        """Remove snapshots from this node's pools that are nearly full, and send an alert for each.
+        """Make room in this node's pools that are nearly full."""
+        room = pool_room.PoolRoom(self._host, is_dry_run=self._is_dry_run)
+        try:
+            room.make_room(self._is_urgent)
+        finally:
+            room.send_alerts()
+        self.removed += room.removed
+        self.extended += room.extended
 
-        LVM does not tell how much room a removal frees: a dry run names only the first snapshot of each pool.
+    def _is_urgent(self, pool: ThinPool) -> bool:
+        """Tell whether a pool is full; or tight and growing, where a write to a full one would fail.
+
+        Elsewhere such a write waits, and kvmha cluster watch makes room just before it would pause the guests.
         """
         host = self._host
-        sentences = []
-        named_pools = set()
-        by_id = _find_volumes(host)
-        for snapshot in disk_snapshots.order_for_removal(stored.snapshot for stored in by_id.values()):
-            volumes = by_id[snapshot.id].volumes.values() if snapshot.id in by_id else ()
-            pool = next((volume.pool for volume in volumes if volume.pool.used_percent > KEEP_LIMIT_PERCENT), None)
-            if pool is None or pool.name in named_pools:
-                continue
-            # One that is being read cannot be removed.
-            with contextlib.suppress(CommandError):
-                if not self._remove_volumes(by_id[snapshot.id]):
-                    named_pools.add(pool.name)
-                    continue
-                reason = f"thin pool {pool.name} is {pool.used_percent:.0f} % full (extend it with lvextend)"
-                sentences.append((snapshot.guest, f"snapshot {snapshot.id} removed on {own_name(host)}: {reason}"))
-            by_id = _find_volumes(host)
-        for guest, sentence in sentences:
-            alert.tell(host, "snapshot-removed", guest, f"{guest}: {sentence}")
+        if pool.name not in self._has_grown:
+            before = state_file.read(host, STATE_FILE, pool.name).get("used", "inf")
+            self._has_grown[pool.name] = pool.used_percent > float(before)
+        if not self._is_dry_run:
+            with contextlib.suppress(OSError):
+                state_file.write(host, STATE_FILE, pool.name, {"used": str(pool.used_percent)})
+        do_writes_wait = host.exists(NO_SPACE_TIMEOUT) and host.read(NO_SPACE_TIMEOUT).strip() == "0"
+        is_filling = pool.used_percent >= TIGHT_PERCENT and self._has_grown[pool.name]
+        return pool.used_percent >= 100 or (is_filling and not do_writes_wait)
 
     def _serve_guests(self, every_s: int, keep: int, *, with_images: bool) -> None:
         """Make the due snapshots of the guests on this node, and remove the expired ones from their images."""
@@ -113,7 +117,7 @@ class SnapshotTimer:
             return
         here = own_name(host)
         document = cib.query_document(host)
-        on_volumes = [stored.snapshot for stored in _find_volumes(host).values()]
+        on_volumes = [stored.snapshot for stored in pool_room.find_volumes(host).values()]
         served = [guest.name for guest in cluster.guests if backup_plan.choose_node(cluster, guest)[0] == here]
         others = (guest for guest in cluster.guests if self._rest.is_possible and guest.name not in served)
         self._is_put_off = any(live_cluster.may_run_here(host, document, guest) for guest in others)
@@ -145,7 +149,7 @@ class SnapshotTimer:
                 if not self._is_dry_run:
                     with self._noting_problems():
                         interrupted_restores.start_abort(host, guest, undo)
-        by_id = _find_volumes(host)
+        by_id = pool_room.find_volumes(host)
         present = (stored.snapshot for stored in by_id.values() if stored.snapshot not in self.removed)
         for snapshot in disk_snapshots.choose_expired_undos(present, needed, now=host.wall_clock()):
             with self._noting_problems():
@@ -178,35 +182,16 @@ class SnapshotTimer:
     def _remove_in_images(
         self, cluster: ClusterSnapshot, document: Document, images: GuestImages, stored: ImageSnapshot
     ) -> None:
-        with self._removing(stored.snapshot, images.guest) as operation:
+        with pool_room.removing(self._host, stored.snapshot, images.guest, is_dry_run=self._is_dry_run) as operation:
             images.refuse_busy(operation, cluster)
             if operation.proceed():
                 images.remove(stored)
                 SnapshotRecords(self._host, cluster, document, images.guest).remove(stored.snapshot.id)
         self.removed.append(stored.snapshot)
 
-    def _removing(self, snapshot: DiskSnapshot, *claimed: str) -> AbstractContextManager[Operation]:
-        return operate(
-            self._host,
-            "snapshot remove",
-            *claimed,
-            kind=READ,
-            details=snapshot.id,
-            remedy="the timer tries again",
-            is_dry_run=self._is_dry_run,
-            is_background=True,
-        )
-
-    def _remove_volumes(self, stored: StoredSnapshot) -> bool:
-        """Tell whether a snapshot was removed. No claim keeps a pool full: LVM refuses a volume that is being read."""
-        with self._removing(stored.snapshot) as operation:
-            operation.name_guests(stored.snapshot.guest)
-            if is_removed := operation.proceed():
-                snapshot_volumes.remove_snapshots(self._host, [stored])
-                with contextlib.suppress(OSError):
-                    removed_snapshots.remove_record(self._host, stored.snapshot.id)
+    def _remove_volumes(self, stored: StoredSnapshot) -> None:
+        pool_room.remove_volumes(self._host, stored, is_dry_run=self._is_dry_run)
         self.removed.append(stored.snapshot)
-        return is_removed
 
     @contextlib.contextmanager
     def _noting_problems(self) -> Iterator[None]:
@@ -227,7 +212,7 @@ class SnapshotTimer:
         return new.snapshot.replace(is_complete=True)
 
     def _remove_expired(self, keep: int | None) -> None:
-        by_id = _find_volumes(self._host)
+        by_id = pool_room.find_volumes(self._host)
         present = [stored.snapshot for stored in by_id.values() if stored.snapshot not in self.removed]
         self._is_put_off |= not all(snapshot.is_complete for snapshot in present)
         planned = [new.snapshot.replace(is_complete=True) for new in self.created if self._is_dry_run and new.nodes]
@@ -235,11 +220,3 @@ class SnapshotTimer:
         for snapshot in (snapshot for snapshot in expired if snapshot.id in by_id):
             with self._noting_problems():
                 self._remove_volumes(by_id[snapshot.id])
-
-
-def _find_volumes(host: Host) -> dict[str, StoredSnapshot]:
-    """Return this node's snapshots on thin volumes. LVM, which reads all devices, is asked only where DRBD is."""
-    with contextlib.suppress(CommandMissing):
-        if host.exists(drbd.LOADED):
-            return snapshot_volumes.find_snapshots(host)
-    return {}

@@ -204,6 +204,12 @@ def extend_volume(host: Host, name: str, size: int) -> None:
     host.run(*UNDISTURBED, "lvextend", "--size", f"{size}b", name, timeout=TIMEOUT_S)
 
 
+def extend_pool(host: Host, name: str, more: int, *, is_metadata: bool) -> None:
+    """Add so many bytes to the data of a thin pool, or to its metadata. Raises CommandError."""
+    option = "--poolmetadatasize" if is_metadata else "--size"
+    host.run(*UNDISTURBED, "lvextend", option, f"+{more}b", name, timeout=TIMEOUT_S)
+
+
 def create_snapshot(host: Host, origin: str, name: str, tags: Iterable[str]) -> None:
     """Make a read-only snapshot, which is not activated, also at a boot. Raises CommandError."""
     options = ("--snapshot", "--permission", "r", "--setactivationskip", "y", *(f"--addtag={tag}" for tag in tags))

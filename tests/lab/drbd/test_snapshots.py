@@ -118,7 +118,7 @@ def test_the_timer_makes_one_in_each_interval_and_keeps_two(thin):
 
 
 @pytest.mark.slow
-def test_a_pool_that_fills_up_gets_no_snapshot_and_loses_those_that_it_has(thin):
+def test_a_pool_that_fills_up_gets_no_snapshot_and_grows_for_those_that_it_has(thin):
     home, other = thin.sides()
     kvmha(thin, home, "snapshot", "create", GUEST)
     thin.run(other, "lvcreate", "--thin", "--virtualsize", "184M", "--name", "filler", "vg/pool")
@@ -129,8 +129,8 @@ def test_a_pool_that_fills_up_gets_no_snapshot_and_loses_those_that_it_has(thin)
     assert back_up(thin)[1] == home
 
     thin.run(other, "systemctl", "start", "kvmha-snapshot.service", timeout=600)
-    assert [snapshot["nodes"] for snapshot in listed(thin, "manual")] == [[home], [home]]
-    assert f"removed on {other}: thin pool" in thin.run(other, "journalctl", "--priority=alert", "--output=cat").out
+    assert [len(snapshot["nodes"]) for snapshot in listed(thin, "manual")] == [2, 1]
+    assert "extended thin pool vg/pool" in thin.run(other, "journalctl", "--priority=warning", "--output=cat").out
     assert "filler" in thin.run(other, "lvs").out
 
 

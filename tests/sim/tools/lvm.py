@@ -101,6 +101,8 @@ class Lvm:
     def __init__(self, node):
         self.node = node
         self.pools = {}
+        self.free = {}
+        """By volume group, the bytes that no pool has."""
         self.volumes = {}
 
     def add_pool(self, name, size):
@@ -269,12 +271,14 @@ def _list_for_script(process):
 
 @program("vgs")
 def vgs(process):
-    """Each group is taken up by its pools."""
     lvm, options, groups = _parse(process, ("--nosuffix",), ("--reportformat", "--units", "--options"))
     if groups or options.get("--options") != ["vg_name,vg_tags,lv_count,vg_free"]:
         raise NotPlayed(process.argv)
     names = [name.partition("/")[0] for name in (*lvm.pools, *lvm.volumes)]
-    rows = [{"vg_name": g, "vg_tags": "", "lv_count": str(names.count(g)), "vg_free": "0"} for g in sorted({*names})]
+    rows = [
+        {"vg_name": g, "vg_tags": "", "lv_count": str(names.count(g)), "vg_free": str(lvm.free.get(g, 0))}
+        for g in sorted({*names})
+    ]
     return json.dumps({"report": [{"vg": rows}]})
 
 
@@ -332,6 +336,15 @@ def lvchange(process):
 def lvextend(process):
     lvm, options, names = _parse(process, with_value=("--size",))
     size = _parse_size(options["--size"][0])
+    if options["--size"][0].startswith("+"):
+        group = lvm.require_group(names[0])
+        if size > (free := lvm.free.get(group, 0)):
+            needed = f"{size // EXTENT} extents needed, but only {free // EXTENT} available"
+            raise Exit(FAILED, f"  Insufficient free space: {needed}")
+        lvm.free[group] -= size
+        lvm.pools[names[0]].size += size
+        process.world.changed()
+        return
 
     def extend(volume):
         new = size // EXTENT
