@@ -61,6 +61,10 @@ class GuestDefinition(Record):
     """The types of its screens that listen on a port, and have no password in its text."""
     runs_with_open_screen: bool = False
     """The guest runs on this node, and such a screen listens now."""
+    unsafe_caches: tuple[str, ...] = ()
+    """The targets of its written disks whose cache ignores flushes."""
+    runs_with_unsafe_cache: bool = False
+    """The guest runs on this node with such a disk."""
     is_emulated: bool = False
     """It does without KVM."""
     runs_emulated: bool = False
@@ -206,6 +210,8 @@ ADDED_FIELDS = (
     "secrets",
     "open_screens",
     "runs_with_open_screen",
+    "unsafe_caches",
+    "runs_with_unsafe_cache",
     "has_libvirt_hook",
     "has_kvm",
     "is_emulated",

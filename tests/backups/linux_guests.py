@@ -43,7 +43,7 @@ DOMAIN = """\
   <devices>
     <disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='/srv/{name}.img'/>
       <target dev='vda' bus='virtio'/></disk>
-    <console type='pty'/><graphics type='vnc'/>{devices}
+    <console type='pty'/><graphics type='vnc'><listen type='none'/></graphics>{devices}
   </devices>
 </domain>
 """

@@ -1178,6 +1178,20 @@ hidden-address-is-not-applied:
   tests:
     - unit/cluster/description/test_stored_description.py::test_a_repository_whose_login_is_hidden_is_not_applied
 
+unsafe-devices:
+  harm: a guest comes with a screen that strangers type on, or with a cache that loses flushed writes
+  file: actions/guest_config/guest_store.py
+  text: 'yield from unsafe_devices.find_objections(name, planned.stored, in_use)'
+  tests:
+    - sim/test_screens.py::test_an_edit_does_not_take_the_password_from_a_screen_that_listens
+
+unsafe-devices-by-apply:
+  harm: such a guest comes with a cluster.yaml
+  file: features/apply/apply_description.py
+  text: 'yield from unsafe_devices.find_objections(guest.id, stored[domain], earlier.get(domain))'
+  tests:
+    - sim/test_screens.py::test_apply_has_the_same_objections
+
 guest-shares-disk:
   harm: two guests write to one disk
   file: actions/admission/conflicts.py

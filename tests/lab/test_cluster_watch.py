@@ -149,7 +149,7 @@ def test_a_secret_with_another_value_is_named(cluster, undo):
 
 @pytest.mark.slow(rare="the remedy for a guest of an older release")
 def test_an_open_screen_is_named_until_its_remedy_is_done(cluster, undo):
-    add(cluster, with_devices("<graphics type='vnc' port='-1'/><video><model type='none'/></video>"))
+    add(cluster, with_devices("<graphics type='vnc' port='-1'/><video><model type='none'/></video>"), "--override")
     listeners = ("ss", "--listening", "--tcp", "--processes")
     assert "qemu" in cluster.run("n2", *listeners).out
     kvmha(cluster, "n1", "guest", "set", NAME, "--", "--edit", "all", "--graphics", "listen=none")

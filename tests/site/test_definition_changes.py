@@ -9,7 +9,8 @@ from kvmha.features.site import definition_changes, pull
 pytestmark = pytest.mark.slow
 
 DEVICES = (
-    "<graphics type='vnc'/><video><model type='vga'/></video><serial type='pty'/><input type='tablet' bus='usb'/>"
+    "<graphics type='vnc'><listen type='none'/></graphics>"
+    "<video><model type='vga'/></video><serial type='pty'/><input type='tablet' bus='usb'/>"
     "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0'/></channel>"
     "<rng model='virtio'><backend model='random'>/dev/urandom</backend></rng>"
     "<disk type='file' device='cdrom'><target dev='sda' bus='sata'/></disk>"

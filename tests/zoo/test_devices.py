@@ -317,7 +317,7 @@ def test_what_libvirt_fills_in_does_not_wait_for_the_next_start(node, gate):
         "<os>", "<genid/><cpu mode='host-model'/><os firmware='efi'>"
     )
     (node.folder / "gate7.xml").write_text(xml)
-    kvmha(node, "guest", "add", f"{FOLDER}/gate7.xml", "options.force_stop=true")
+    kvmha(node, "guest", "add", f"{FOLDER}/gate7.xml", "options.force_stop=true", "--override")
     (node.folder / "gate7.xml").write_text(xml.replace("<os ", "<clock offset='localtime'/><os "))
     kvmha(node, "guest", "edit", gate, f"{FOLDER}/gate7.xml")
     assert list_waiting() == ["clock: offset utc -> localtime, from its next start on"]

@@ -15,6 +15,7 @@ from kvmha.actions.admission import (
     room_check,
     safety,
     same_things,
+    unsafe_devices,
 )
 from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.command_frame.frame import SAME_COMMAND, operate
@@ -234,6 +235,8 @@ class GuestStore:
                     planned.definition.name, planned.previous, planned.stored.xml
                 )
             )
+        in_use = planned.previous if before.records.resource(name) is not None else None
+        yield from unsafe_devices.find_objections(name, planned.stored, in_use)
         yield from conflicts.find_objections(self.host, before.text, after.text, warn=options.report, name=name)
         if not is_admitted:
             yield from safety.find_refused_options(self.host, (planned.guest,), before.records, after.records)

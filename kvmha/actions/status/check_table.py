@@ -40,10 +40,12 @@ WARNINGS = frozenset(
         "cpu-of-host",
         "endless-locks",
         "tie-missing",
+        "open-screen",
+        "unsafe-cache",
     )
 )
-"""The warnings and notes that count too, as reduced: with each of them a guest may stay down, or has to
-be restarted for a maintenance."""
+"""The warnings and notes that count too, as reduced: with each of them a guest may stay down, has to
+be restarted for a maintenance, is open to strangers, or loses writes."""
 
 STAYS_DOWN = frozenset(
     (

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.check import (
     backups,
+    disk_caches,
     drbd_configuration,
     drbd_guests,
     drbd_resources,
@@ -62,6 +63,7 @@ RULES: tuple[Rule, ...] = (
     *guest_ties.RULES,
     *same_things.RULES,
     *screens.RULES,
+    *disk_caches.RULES,
     *emulation.RULES,
     *processors.RULES,
     *operations.RULES,

@@ -1,4 +1,4 @@
-"""The rule about guests whose screen and keyboard are open to every user of their node."""
+"""The rule about guests whose screen and keyboard are open to whoever reaches their port."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
         if kinds or any(each.runs_with_open_screen for each in seen):
             yield Problem(
                 subject=guest.id,
-                message="its screen listens without a password: every user of its node can see it, and type",
+                message="its screen listens without a password: whoever reaches the port can see it, and type",
                 chain=f"<graphics> of the type {' and '.join(kinds)}" if kinds else "it runs with an older definition",
                 by_hand=(change, restart) if kinds else (restart,),
             )

@@ -24,6 +24,7 @@ from kvmha.tools import alert_conf
 from kvmha.tools.corosync import corosync_cmapctl, corosync_conf, corosync_quorumtool
 from kvmha.tools.domain import accelerator, parse_identity
 from kvmha.tools.domain import needs as domain_needs
+from kvmha.tools.domain.disk_elements import find_unsafe_caches
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.exclusive_use import disk_claims, other_claims
 from kvmha.tools.domain.memory import parse_memory
@@ -220,6 +221,7 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
         digest=_digest(text),
         claims=claims,
         open_screens=find_open_screens(xml),
+        unsafe_caches=find_unsafe_caches(xml),
         is_emulated=accelerator.is_emulated(xml),
         cpu=parse_cpu(xml),
         needs=named.replace(
@@ -229,11 +231,12 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
 
 
 def _with_running_state(host: Host, definition: GuestDefinition) -> GuestDefinition:
-    """Return a definition with the screens, type and processor of its guest now: a change waits for its next start."""
+    """Return a definition with the screens, caches, type and processor of its guest now: a change waits for a start."""
     running = qemu_process.parse_definition(qemu_process.read_status_xml(host, GuestIdentity(name=definition.name)))
     try:
         return definition.replace(
             runs_with_open_screen=bool(running and find_open_screens(running)),
+            runs_with_unsafe_cache=bool(running and find_unsafe_caches(running)),
             runs_emulated=bool(running and accelerator.is_emulated(running)),
             running_cpu=parse_cpu(running) if running else None,
         )

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from kvmha.cluster.facts import Facts
     from kvmha.host import Host
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+    from kvmha.policy.node_facts import GuestDefinition
     from kvmha.tools.pacemaker.cib import Document, Element
 
 ATTRIBUTE = "kvmha-node-facts"
@@ -128,13 +129,22 @@ def with_reports(host: Host, facts: Facts, reports: dict[str, NodeReport]) -> Fa
         unread = {each.path for each in own.definitions or ()} - {each.path for each in read}
         reported = nodes.get(own.node, own.replace(definitions=()))
         rest = (each for each in reported.definitions or () if each.path in unread)
-        running = {each.path: each.running_cpu for each in reported.definitions or () if each.running_cpu}
-        read = tuple(each.replace(running_cpu=running[each.path]) if each.path in running else each for each in read)
+        by_path = {each.path: each for each in reported.definitions or ()}
+        read = tuple(_with_running_state(each, by_path.get(each.path, each)) for each in read)
         nodes[own.node] = reported.replace(definitions=(*read, *rest))
     try:
         return with_node_settings(facts, tuple(nodes.values()))
     except DrbdConfError:
         return with_node_settings(facts, tuple(node.replace(drbd=None) for node in nodes.values()))
+
+
+def _with_running_state(read: GuestDefinition, reported: GuestDefinition) -> GuestDefinition:
+    """Return a definition that was read just now, with what its node has reported of the running guest."""
+    return read.replace(
+        running_cpu=reported.running_cpu or read.running_cpu,
+        runs_with_open_screen=reported.runs_with_open_screen,
+        runs_with_unsafe_cache=reported.runs_with_unsafe_cache,
+    )
 
 
 def _drop_outdated(host: Host, report: NodeReport, paths: set[str]) -> NodeFacts:

@@ -7,7 +7,16 @@ import functools
 from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
-from kvmha.actions.admission import conflicts, definition, limits, node_objections, room_check, safety, same_things
+from kvmha.actions.admission import (
+    conflicts,
+    definition,
+    limits,
+    node_objections,
+    room_check,
+    safety,
+    same_things,
+    unsafe_devices,
+)
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster import check, facts
@@ -272,8 +281,11 @@ def _find_node_objections(
         here = own_name(host, online)
     stored = _definitions_after(wanted, plan)
     unreachable = set[str]()
+    earlier = definition_changes.read(cib.parse(plan.before)) if plan.is_there else {}
     for guest in guests:
-        new = definition.parse(stored[definition_changes.kept_domain(guest)].xml, guest.id)
+        domain = definition_changes.kept_domain(guest)
+        new = definition.parse(stored[domain].xml, guest.id)
+        yield from unsafe_devices.find_objections(guest.id, stored[domain], earlier.get(domain))
         params = {name.partition(".")[2]: value for name, value in guest.fields.items() if name.startswith("params.")}
         nodes = [node for node in online if node in (allowed.get(guest.id) or online)]
         yield from node_objections.find_objections(

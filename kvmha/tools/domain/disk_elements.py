@@ -37,6 +37,8 @@ THREADS = "threads"
 """QEMU's default, and the I/O for DRBD. A suspended device holds the thread that submits a write: with NATIVE one that
 QEMU's monitor needs, also where the disk has an I/O thread (seen with QEMU 7.2)."""
 
+LOSES_WRITES = "cache='unsafe' ignores flushes: a failover loses writes that the guest takes for stored"
+
 
 class Mirror(Record):
     """Where a running guest's disk is being copied to."""
@@ -62,6 +64,13 @@ def replace_native_io(xml: str, targets: Collection[str]) -> str:
         if is_native and "target" in children and children["target"].attributes.get("dev") in targets:
             text.set_attribute(children["driver"], "io", THREADS)
     return text.text
+
+
+def find_unsafe_caches(xml: str) -> tuple[str, ...]:
+    """Return the targets of the written disks whose cache ignores flushes. Raises DomainXmlError."""
+    elements = parse_tree(xml).findall("devices/disk")
+    disks = (read_disk(each) for each in elements if find_attribute(each, "driver", "cache") == "unsafe")
+    return tuple(disk.target for disk in disks if disk.is_written)
 
 
 def name_source(disk: Disk) -> str:

@@ -9,6 +9,10 @@ from __future__ import annotations
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.text import DomainText
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from xml.etree.ElementTree import Element
+
 KINDS = ("vnc", "spice")
 
 LISTENING = ("port", "tlsPort", "autoport", "listen", "socket", "websocket", "defaultMode")
@@ -43,8 +47,20 @@ def without_listeners(xml: str) -> str:
 
 def find_open_screens(xml: str) -> tuple[str, ...]:
     """Return the types of the screens that listen on a port without a password. Raises DomainXmlError."""
+    return tuple(screen.get("type", "") for screen in list_open_screens(xml))
+
+
+def is_local(screen: Element) -> bool:
+    """Tell whether a screen listens only on its node's loopback, as it does by libvirt's default."""
+    addresses = [screen.get("listen", ""), *(listener.get("address", "") for listener in screen.findall("listen"))]
+    is_on_loopback = all(each in ("", "localhost", "::1") or each.startswith("127.") for each in addresses)
+    return is_on_loopback and screen.find("listen[@type='network']") is None
+
+
+def list_open_screens(xml: str) -> tuple[Element, ...]:
+    """Return the screens that listen on a port without a password. Raises DomainXmlError."""
     return tuple(
-        screen.get("type", "")
+        screen
         for screen in parse_tree(xml).findall("devices/graphics")
         if screen.get("type") in KINDS and not screen.get("passwd") and not screen.get("socket")
         # Without any <listen>, libvirt takes the address of qemu.conf.

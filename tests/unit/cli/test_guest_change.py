@@ -136,7 +136,9 @@ def test_a_text_that_cannot_be_stored_is_kept_in_a_file(added, editor, capsys, o
 def test_a_password_that_a_file_lacks_is_told(added, capsys):
     """guest show --xml leaves passwords out."""
     added.files["/root/shown.xml"] = text(added).replace("1024", "2048").encode()
-    change(added, "edit", "web1", "/root/shown.xml")
+    assert run(added, "edit", "web1", "/root/shown.xml") == 2
+    assert "its vnc screen listens without a password" in capsys.readouterr().err
+    change(added, "edit", "web1", "/root/shown.xml", "--override")
     assert (
         "web1: its vnc console has no password from the next start on (passwd= in <graphics> sets one)\n"
         in capsys.readouterr().out

@@ -28,7 +28,7 @@ def card(mac):
 
 ON_TOP = "<backingStore type='file'><format type='raw'/><source file='/srv/a'/></backingStore>"
 RBD = "<disk type='network'><source protocol='rbd' name='vms/a'><host name='{}'/></source><target dev='vdb'/></disk>"
-VNC = "<graphics type='vnc' port='5901' autoport='no'/>"
+VNC = "<graphics type='vnc' port='5901' autoport='no' passwd='example'/>"
 USB = """<hostdev type='usb'><source startupPolicy='optional'><vendor id='0x1d6b'/><product id='0x0104'/></source>
 </hostdev>"""
 

@@ -360,6 +360,7 @@ BREAKS = {
     "network-cut": ("three", cut_network("eth1 has no carrier"), None, ()),
     "secret-differs": ("three", secrets("one", "another"), secrets("one", "one"), ()),
     "open-screen": ("three", definitions(open_screens=("vnc",)), definitions(), ()),
+    "unsafe-cache": ("three", definitions(unsafe_caches=("vda",)), definitions(), ()),
     "no-kvm": ("three", fields(has_kvm=False), fields(has_kvm=None), ()),
     "emulated-guest": ("three", definitions(is_emulated=True), definitions(), ()),
     "cpu-lacking": ("three", older_processor(model="Westmere"), older_processor(model="Nehalem"), ("cpu-unequal",)),

@@ -33,6 +33,11 @@ def test_a_port_without_a_password_is_found(screen):
     assert bool(screens.find_open_screens(DOMAIN.format(screen))) == (screen in OPEN)
 
 
+def test_only_the_loopback_is_local():
+    local = [screens.is_local(screens.list_open_screens(DOMAIN.format(screen))[0]) for screen in OPEN]
+    assert local == [True, True, False, False, True, True]
+
+
 @pytest.mark.parametrize("writer", WRITERS)
 @pytest.mark.parametrize("screen", [*OPEN, *NOT_OPEN])
 def test_a_copy_does_not_listen_and_has_vnc_for_the_console(writer, screen):
