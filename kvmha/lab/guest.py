@@ -191,7 +191,7 @@ def domain_xml(
         discard = " discard='unmap'" if kind == "block" else ""
         devices.append(
             f"\n    <disk type='{kind}' device='disk'>"
-            f"<driver name='qemu' type='raw'{cache}{discard} error_policy='stop'/>"
+            f"<driver name='qemu' type='raw'{cache}{discard}/>"
             f"<source {name}='{disk}'/><target dev='vda' bus='virtio'/></disk>"
         )
     return f"""\

@@ -86,7 +86,7 @@ class StateSettings(Record):
     """How an operator wants the states judged on which operators differ: running, degraded or failed."""
 
     on_paused: StateVerdict = DEGRADED
-    on_ioerror: StateVerdict | Literal["resume"] = FAILED
+    on_ioerror: StateVerdict | Literal["resume"] = RESUME
     on_pmsuspended: StateVerdict = DEGRADED
     on_crashed: StateVerdict = FAILED
 

@@ -229,6 +229,29 @@ storage-full-without-libvirt:
   tests:
     - unit/resources/virtual_domain/test_deep_monitor.py::test_without_libvirt_the_guest_stays_paused
 
+disk-errors-pause:
+  harm: an error of the storage reaches the guest, which loses the write
+  file: resources/virtual_domain/start_definition.py
+  text: 'error_policy.with_stop(xml)'
+  instead: 'xml'
+  tests:
+    - unit/resources/virtual_domain/test_stock_hosts.py::test_other_owners_are_left_to_libvirt
+
+plugged-disk-errors-pause:
+  harm: an error of the storage reaches a guest that has got the disk while it ran
+  file: features/guests/live_guest.py
+  text: 'error_policy.device_with_stop(each)'
+  instead: 'each'
+  tests:
+    - sim/test_disk_errors.py::test_a_new_disk_pauses_too_also_after_a_migration
+
+storage-may-return:
+  harm: a guest loses its power for a path to its storage that is back within a minute
+  file: resources/virtual_domain/io_error.py
+  text: ' or (is_unreadable and self._mode == guest_state.RESUME)'
+  tests:
+    - unit/resources/virtual_domain/test_storage_faults.py::test_a_storage_that_this_node_gets_back_within_that_minute_costs_no_restart
+
 storage-lost-everywhere:
   harm: a guest loses its power for a storage that no node can read
   file: resources/virtual_domain/io_error.py

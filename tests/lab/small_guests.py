@@ -38,7 +38,7 @@ def definition(name, path, devices="", *, is_uefi=False):
   <os><type arch='x86_64' machine='pc'>hvm</type>{loader}</os>
   <features><acpi/><tcg><tb-cache unit='MiB'>16</tb-cache></tcg></features>
   <devices>
-    <disk type='file' device='disk'><driver name='qemu' type='{image_format}' cache='none' error_policy='stop'/>
+    <disk type='file' device='disk'><driver name='qemu' type='{image_format}' cache='none'/>
       <source file='{path}'/><target dev='vda' bus='virtio'/></disk>
     <controller type='usb' model='none'/><memballoon model='none'/>{devices}
   </devices>

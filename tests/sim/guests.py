@@ -74,13 +74,21 @@ class Guests:
         for target, records in qemu.read_disks().items():
             record = MARK + f"{guest.count} of {qemu.uuid[:8]} {target}".encode()
             if qemu.write(target, offset, record.ljust(512, b"\0")):
-                found = own_records(records)
-                is_new = target in guest.dropped and not found
-                before = found if is_new else guest.disks.get(target, found)
-                guest.disks[target] = frozenset(item for item in before if item[0] != offset) | {(offset, record)}
-                self.states.add(guest.disks[target])
-                guest.dropped.discard(target)
+                self._remember(guest, target, own_records(records), offset, record)
         self.world.changes = changes
+
+    def repeated(self, qemu, target, offset, data):
+        """Tell a guest that the write at which QEMU had paused it has succeeded."""
+        if data.startswith(MARK):
+            found = own_records(qemu.read_disks()[target])
+            self._remember(self.find(qemu.uuid, qemu.name), target, found, offset, data.rstrip(b"\0"))
+
+    def _remember(self, guest, target, found, offset, record):
+        is_new = target in guest.dropped and not found
+        before = found if is_new else guest.disks.get(target, found)
+        guest.disks[target] = frozenset(item for item in before if item[0] != offset) | {(offset, record)}
+        self.states.add(guest.disks[target])
+        guest.dropped.discard(target)
 
     def find_loss(self, uuid, disks):
         """Return how these disks differ from what a guest has flushed, or nothing. None for a disk is not judged."""

@@ -205,13 +205,6 @@ def test_the_first_apply_after_an_upgrade_changes_the_probe_and_restarts_nothing
 # ------------------------------------------------------------------ the storage
 
 
-def with_stop_policy():
-    world = served()
-    for disk in find(world, "web1").disks.values():
-        disk.element.find("driver").set("error_policy", "stop")
-    return world
-
-
 @pytest.mark.parametrize(
     ("number", "seconds", "kind", "fault"),
     [
@@ -222,7 +215,7 @@ def with_stop_policy():
     ids=["full", "quota", "lost"],
 )
 def test_a_guest_waits_for_its_storage_and_goes_on_by_itself(number, seconds, kind, fault):
-    world = served() if number == errno.ENOSPC else with_stop_policy()
+    world = served()
     guest = find(world, "web1")
     volume = world.nodes["n1"].files.get(clusters.SHARED).volume
     volume.refusal = number
@@ -230,7 +223,7 @@ def test_a_guest_waits_for_its_storage_and_goes_on_by_itself(number, seconds, ki
     pass_time(world, seconds)
     assert not guest.is_executing
     assert f"web1 is paused: its storage {fault}" in actions(world)["said"]
-    assert [fault in text for text in alerts(world, kind)] == [True]
+    assert [fault in text for text in alerts(world, kind) if "web1" in text] == [True]
     volume.refusal = 0
     pass_time(world, 70)
     assert guest.is_executing
@@ -239,9 +232,10 @@ def test_a_guest_waits_for_its_storage_and_goes_on_by_itself(number, seconds, ki
 
 
 def test_a_service_that_fails_on_a_full_storage_is_not_restarted_until_there_is_room():
-    """By default QEMU passes the error of a quota on to the guest."""
+    """With an error_policy of its own, the guest gets the error of a quota."""
     world = served()
     guest = find(world, "web1")
+    guest.disks["vda"].element.find("driver").set("error_policy", "report")
     volume = world.nodes["n1"].files.get(clusters.SHARED).volume
     volume.refusal = errno.EDQUOT
     world.part(Services).dead.add(guest)
@@ -320,7 +314,7 @@ def test_a_guest_that_a_standby_has_blocked_goes_on_when_there_is_room(has_copy)
 
 
 def test_a_storage_is_lost_everywhere_whatever_the_errors_are_called():
-    world = with_stop_policy()
+    world = served()
     guest, _volume = pause_by(world, errno.EIO)
     world.part(Services).read_errors = {"n2": errno.ESTALE, "n3": errno.ETIMEDOUT}
     pass_time(world, 30)
@@ -329,7 +323,7 @@ def test_a_storage_is_lost_everywhere_whatever_the_errors_are_called():
 
 
 def test_a_guest_is_restarted_when_only_other_nodes_get_its_storage_back():
-    world = with_stop_policy()
+    world = served()
     guest, volume = pause_by(world, errno.EIO)
     pass_time(world, 20)
     volume.refusal = 0
@@ -343,7 +337,7 @@ def test_a_guest_is_restarted_when_only_other_nodes_get_its_storage_back():
 
 def test_a_storage_that_was_full_once_is_known_to_be_lost_later():
     """QEMU goes on telling the first error of a disk."""
-    world = with_stop_policy()
+    world = served()
     guest, volume = pause_by(world, errno.ENOSPC)
     volume.refusal = 0
     pass_time(world, 30)
@@ -352,23 +346,24 @@ def test_a_storage_that_was_full_once_is_known_to_be_lost_later():
     assert not guest.write("vda", NEW_BLOCK, b"newer".ljust(512, b"\0"))
     world.part(Services).read_errors = {"n2": 0, "n3": 0}
     world.guests.allow("web1", END)
+    # It writes to the same volume.
+    world.guests.allow("db1", END)
     world.wait_until(lambda: not guest.process.is_alive, 120)
     assert not guest.process.is_alive, world.story()
 
 
 def test_restarts_for_an_io_error_end_when_another_node_has_not_helped_either():
     """The disk can be read, so that only the guest meets the error, as on a disk that has no path."""
-    world = served()
-    began = world.clock
+    world = clusters.three_nodes()
     volume = world.nodes["n1"].files.get(clusters.SHARED).volume
     world.guests.allow("web1", END)
+    world.guests.allow("db1", END, STOP)
+    world.kvmha("n1", "guest stop db1", rc=0)
+    began = world.clock
     world.part(Services).read_errors = dict.fromkeys(world.nodes, 0)
     for _ in range(24):
         if "web1" in invariants.find_places(world):
-            find(world, "web1").disks["vda"].element.find("driver").set("error_policy", "stop")
             pause_by(world, errno.EIO)
-            # A new QEMU has no error_policy yet.
-            volume.refusal = errno.EIO if count_boots(world, "web1", began) == 3 else 0
         pass_time(world, 10)
     guest = find(world, "web1")
     assert (count_boots(world, "web1", began), guest.node.name != "n1") == (3, True), world.story()
@@ -384,7 +379,7 @@ def test_a_full_run_folder_repeats_no_alert_and_costs_no_restart(monkeypatch):
             raise OSError(errno.ENOSPC, "No space left on device")
         write(host, agent, *more)
 
-    world = with_stop_policy()
+    world = served()
     write = state_file.write
     monkeypatch.setattr(state_file, "write", write_unless_fault)
     guest, volume = pause_by(world, errno.EDQUOT)

@@ -10,13 +10,17 @@ import functools
 from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, CommandTimeout
+from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS, OTHER, GuestDisk, StorageLayer, nfs_soft_wait_s
 from kvmha.storage import locks
 from kvmha.storage.disks import find_disks
 from kvmha.storage.guest_user import is_refused_to_root
 from kvmha.tools.block import block_device, multipathd
 from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.error_policy import QEMU_DEFAULT
 from kvmha.tools.linux import mountinfo, security_modules
+from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -63,15 +67,24 @@ def gather_guest_disks(host: Host, texts: Mapping[str, str], reasons: Mapping[st
         try:
             name = (parse_tree(text).findtext("name") or "").strip()
             defined = find_disks(host, text)
+            policies = _read_running_policies(host, name)
         except ValueError as error:
             disks.append(GuestDisk(definition=path, target="", why_unknown=f"{path}: {error}"))
             continue
         disks += [
-            _guest_disk(host, path, disk, mounts, find_maps).replace(domain=name)
+            _guest_disk(host, path, disk, mounts, find_maps).replace(
+                domain=name, error_policy=disk.error_policy or policies.get(disk.target, "")
+            )
             for disk in defined
             if not disk.is_drive
         ]
     return tuple(disks)
+
+
+def _read_running_policies(host: Host, name: str) -> dict[str, str]:
+    """Return by target the error policies of a guest that runs here: an earlier kvmha may have started it."""
+    running = qemu_process.parse_definition(qemu_process.read_status_xml(host, GuestIdentity(name=name)))
+    return {disk.target: disk.error_policy or QEMU_DEFAULT for disk in (parse_disks(running) if running else ())}
 
 
 def mark_refused_disks(host: Host, disks: Sequence[GuestDisk]) -> tuple[GuestDisk, ...]:
@@ -99,7 +112,6 @@ def _guest_disk(
         target=disk.target,
         source=disk.image.label,
         layers=layers,
-        error_policy=disk.error_policy,
         why_unknown=reason,
     )
 

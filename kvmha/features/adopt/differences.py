@@ -69,7 +69,8 @@ _GUEST = (
     ),
     Difference(
         parameters=("on_paused", "on_ioerror"),
-        text="a paused guest is degraded, or failed after an I/O error; the shell agent calls it healthy",
+        text="a paused guest is degraded, where the shell agent calls it healthy; from its next start on, an error "
+        "of a disk pauses it until the storage works",
         concerns=_always,
     ),
     Difference(

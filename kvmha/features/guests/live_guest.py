@@ -14,7 +14,7 @@ from kvmha.host import CommandError
 from kvmha.policy.claims import CONTROL
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.domain import addresses, disk_elements
+from kvmha.tools.domain import addresses, disk_elements, error_policy
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.device_changes import DeviceChanges
 from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, NO_SLOT
@@ -105,7 +105,7 @@ class LiveGuest:
         devices = addresses.plan_plugging(self.xml, device, self.running_xml)
         if devices is None:
             return NO_FREE_SLOT
-        *controllers, text = map(disk_elements.format_element, devices)
+        *controllers, text = (disk_elements.format_element(error_policy.device_with_stop(each)) for each in devices)
         try:
             for controller in controllers:
                 self.libvirt.attach(self.identity, controller)

@@ -133,9 +133,7 @@ class VirtualDomain(Agent):
             if code is not None:
                 return code
         if self.param("on_ioerror") == guest_state.RESUME and status.state in guest_state.AWAKE:
-            from kvmha.ocf import state_file
-
-            state_file.discard(self.host, guest_state.RESUMED_FILE, self.env.instance)
+            started_domains.forget_resume(self.host, self.env.instance)
         if self.env.check_level >= 10 and status.state in guest_state.AWAKE:
             from kvmha.resources.virtual_domain import deep_monitor
 

@@ -31,8 +31,11 @@ if TYPE_CHECKING:
 STATE_FILE = "VirtualDomain-storage-fault"
 """Of the process ``pid``: the ``fault`` for which it waits, its ``kind``, when that was ``seen`` and ``alerted``, and
 as ``status_at`` when libvirt had last written its status file then; ``elsewhere``, since when another node is rid of
-the fault; ``failed_at``, the ``status_at`` of the pause that was counted as a restart; when all that was ``stored``.
-``restarts`` outlives the process."""
+the fault; ``failed_at``, the ``status_at`` of the pause that was counted as a restart; when the last short pause was
+``reported``; when all that was ``stored``. ``restarts`` outlives the process."""
+
+SHORT_PAUSE = "storage-error"
+"""The kind of the alert about a fault that was over before a monitor saw it."""
 
 # With the guest's name, private attributes of the nodes: the state file while /run is full, and the restarts.
 RECORD_ATTRIBUTE = "kvmha-storage-fault-"
@@ -45,11 +48,7 @@ HOLD_S = 60.0
 """Seconds, beside two intervals, for which a fault that was seen still explains a pause: paths come back one by one."""
 
 RETRY_S = 1.0
-"""Seconds between two attempts to read, and in which QEMU has repeated the request that failed."""
-
-# Share of a monitor's time, and seconds at most, that are kept for the steps after the wait of on_ioerror=resume.
-RESUME_SHARE = 0.4
-RESUME_RESERVE_S = 10.0
+"""Seconds in which QEMU has repeated the request that failed."""
 
 
 class IoErrorMonitor:
@@ -204,10 +203,14 @@ class IoErrorMonitor:
     def _try_resume(self) -> bool:
         """Have QEMU repeat the request that failed; tell whether the guest was not paused again at once."""
         try:
-            if self._libvirt.resume_after_io_error(self._guest):
-                self._host.sleep(min(RETRY_S, self._agent.time_left() / 2))
+            self._libvirt.resume_after_io_error(self._guest)
         except LibvirtError:
             return False
+        return self._goes_on()
+
+    def _goes_on(self) -> bool:
+        """Tell whether a guest that was resumed is still not paused when QEMU has repeated its request."""
+        self._host.sleep(min(RETRY_S, self._agent.time_left() / 2))
         state = qemu_process.read_status(self._host, self._guest)
         return state is None or (state.state, state.reason) != guest_state.IO_ERROR
 
@@ -217,7 +220,16 @@ class IoErrorMonitor:
         return self._report_resumed("the fault of its storage is over")
 
     def _report_resumed(self, cause: str) -> int:
-        self._agent.report.log(f"{self._guest.label}: resumed after an I/O error, as {cause}")
+        sentence = f"{self._guest.label}: resumed after an I/O error, as {cause}"
+        self._agent.report.log(sentence)
+        if self._record.pop("elsewhere", ""):
+            self._store()
+        now = self._host.now()
+        is_news = not self._is_held and now - float(self._record.get("reported", "-inf")) >= ALERT_INTERVAL_S
+        if is_news and self._goes_on():
+            self._record["reported"] = f"{now:.1f}"
+            self._store()
+            guest_alert.send(self._agent, SHORT_PAUSE, f"{sentence} (look for the cause in the logs of the storage)")
         return self._agent.degraded(f"{self._guest.label} was paused by an I/O error and has just been resumed")
 
     def _judge_by_others(self, disks: list[WrittenDisk], fault: str, *, is_unreadable: bool) -> int:
@@ -225,7 +237,8 @@ class IoErrorMonitor:
         others = storage_faults.read_elsewhere(self._agent, disks)
         if not others.is_readable:
             return self._hold(LOST, others.describe(fault))
-        if self._is_held and not self._has_waited_enough():
+        may_return = self._is_held or (is_unreadable and self._mode == guest_state.RESUME)
+        if may_return and not self._has_waited_enough():
             return self._agent.degraded(f"{self._guest.label} is paused: its storage {fault}")
         return self._fail(f"{self._paused}: {fault}", is_readable_elsewhere=is_unreadable)
 
@@ -242,7 +255,7 @@ class IoErrorMonitor:
         instance = self._agent.env.instance
         pid = str(self._state.pid)
         may_resume = self._mode == guest_state.RESUME
-        if fault := self._wait_for_storage(disks, is_patient=may_resume):
+        if fault := self._find_unreadable(disks):
             return self._judge_by_others(disks, fault, is_unreadable=True)
         # Only QEMU's own connection tells whether such a disk works for the guest.
         served = [each for each in disks if not each.disk.path]
@@ -261,14 +274,9 @@ class IoErrorMonitor:
             return self._judge_by_others(served, f"{served[0].disk.image.label} fails", is_unreadable=False)
         return self._fail(f"{self._paused} again, after it was resumed") if may_resume else self._judge_by_parameter()
 
-    def _wait_for_storage(self, disks: list[WrittenDisk], *, is_patient: bool) -> str:
-        """Return a path that cannot be read and why, or nothing; ``is_patient``: when the time is up."""
-        reserve = min(RESUME_RESERVE_S, self._agent.time_left() * RESUME_SHARE)
+    def _find_unreadable(self, disks: list[WrittenDisk]) -> str:
+        """Return a path that cannot be read and why, or nothing."""
         for image in (each.disk.image for each in disks if each.disk.path):
-            while error := disk_probe.try_read(
-                self._host, image, self._agent.time_left(reserve) if is_patient else self._answer_s()
-            ):
-                if not is_patient or self._agent.time_left(reserve) < RETRY_S:
-                    return f"{image.path} {error}"
-                self._host.sleep(RETRY_S)
+            if error := disk_probe.try_read(self._host, image, self._answer_s()):
+                return f"{image.path} {error}"
         return ""

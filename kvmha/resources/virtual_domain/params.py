@@ -162,13 +162,12 @@ PARAMS = (
     ),
     _judgement_param(
         "on_ioerror",
-        "failed",
+        "resume",
         "Result for a guest paused by an I/O error",
         """Result of the monitor for a guest that QEMU paused because of a disk I/O error, such as lost
         storage. It applies only if the storage has space, and this node or another one can read the disk. Otherwise
-        the guest stays paused, and is resumed when that is over. With resume, the monitor waits within its own timeout
-        until the storage is readable, and then resumes the guest. It does this once, until the guest is seen running
-        again. The guest counts as failed if only other nodes can read the disk, or if it is paused again.""",
+        the guest stays paused, and is resumed when that is over. With resume, the guest is resumed once. It counts as
+        failed if it is paused again before the next monitor, or if for a minute only other nodes can read the disk.""",
         "resume",
     ),
     _judgement_param(

@@ -1,5 +1,5 @@
-"""What a start adds to a guest's definition, for this run only: the images below an overlay, lasting owners, and
-I/O by threads on DRBD.
+"""What a start adds to a guest's definition, for this run only: the images below an overlay, lasting owners, a pause
+at a disk's errors, and I/O by threads on DRBD.
 
 AppArmor's helper may read images only in some folders or with some endings, and allows QEMU no more than it has found;
 so the chain is written out. So is its end where a server refuses an image to root: the helper would try as another
@@ -16,6 +16,7 @@ import functools
 
 from kvmha.storage import guest_user
 from kvmha.storage.disks import find_disks, find_drbd_minor, find_written_disks
+from kvmha.tools.domain import error_policy
 from kvmha.tools.libvirt import qemu_conf
 from kvmha.tools.qemu import qemu_img
 
@@ -33,7 +34,7 @@ LIMIT = 20.0
 
 def complete(agent: VirtualDomain, xml: str) -> str:
     """Return the definition to start from; what cannot be found out is left to libvirt."""
-    xml = _avoid_native_io(agent, xml)
+    xml = _avoid_native_io(agent, error_policy.with_stop(xml))
     disks = [
         each
         for each in find_written_disks(agent.host, xml)

@@ -6,6 +6,7 @@ The files lie below /run: they do not survive a reboot, as the guests do not.
 from __future__ import annotations
 
 from kvmha.policy.guest import GuestIdentity, GuestState
+from kvmha.policy.guest_state import RESUMED_FILE
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_process
 
@@ -40,6 +41,14 @@ def read(host: Host, instance: str) -> StartedDomain | None:
         return parse(host.read(f"{FOLDER}/{instance}"))
     except OSError:
         return None
+
+
+def forget_resume(host: Host, instance: str) -> None:
+    """Note that a guest runs, so that it is resumed after its next I/O error too. A healthy monitor loads no more."""
+    if host.exists(f"/run/kvmha/{RESUMED_FILE}/{instance}"):
+        from kvmha.ocf import state_file
+
+        state_file.discard(host, RESUMED_FILE, instance)
 
 
 def parse(text: str) -> StartedDomain | None:

@@ -9,7 +9,7 @@ import re
 from typing import TYPE_CHECKING
 
 from kvmha.remedy import about
-from kvmha.tools.domain import find_attribute, parse_number, parse_tree
+from kvmha.tools.domain import error_policy, find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.disk_elements import NATIVE, THREADS
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.domain.memory import parse_memory
@@ -135,6 +135,7 @@ def _read_parts(xml: str) -> Parts:
     memory = parse_memory(xml)
     forget_plugging(domain)
     forget_io_on_drbd(domain)
+    error_policy.forget_stop(domain)
     _respell_host_devices(domain)
     parts = {"memory": {"": f"{memory.mib} MiB"}, "memory with its balloon": {"": f"{-(-memory.most_kib // 1024)} MiB"}}
     if parts["memory"] == parts["memory with its balloon"]:

@@ -13,6 +13,7 @@ import pytest
 from kvmha.cluster.state.node_bridges import gather_bridges
 from kvmha.host import Host
 from kvmha.storage import full_storage
+from kvmha.tools.domain import differences, error_policy
 from kvmha.tools.network import guest_networks, guest_ports, rtnetlink
 from kvmha.tools.qemu import qemu_process
 from tests.sim.contract import test_libvirt
@@ -42,6 +43,8 @@ BOOT_SECTOR = (
 
 WAITS, WRITTEN, FAILED = range(3)
 """What the guest knows of its one write."""
+
+OF_A_START = "that a start adds"
 
 
 class Real(test_libvirt.Real):
@@ -165,13 +168,14 @@ def write_once(bench, number, name, policy="", *, is_allocated=False, then=0):
     path = f"{bench.folder}/{name}"
     bench.make_boot_disk()
     disks = [bench.disk("boot.raw"), bench.disk(name, "vdb")]
-    if policy:
+    if policy and policy != OF_A_START:
         disks[1] = disks[1].replace("<driver ", f"<driver error_policy='{policy}' ")
     if is_allocated:
         bench.allocate(path)
     # The BIOS knows only the disks that it may boot from.
     devices = "".join(disk.replace("</disk>", f"<boot order='{at}'/></disk>") for at, disk in enumerate(disks, 1))
-    domain = bench.connection.createXML(bench.xml(devices), bench.libvirt.VIR_DOMAIN_START_PAUSED)
+    xml = error_policy.with_stop(bench.xml(devices)) if policy == OF_A_START else bench.xml(devices)
+    domain = bench.connection.createXML(xml, bench.libvirt.VIR_DOMAIN_START_PAUSED)
 
     def look(when):
         bench.wait(lambda: bench.read_outcome(name) or domain.state()[0] == bench.libvirt.VIR_DOMAIN_PAUSED)
@@ -210,7 +214,7 @@ def full_storage_and_guests(bench):
         yield from write_once(bench, errno.ENOSPC, "small/a.raw", is_allocated=True)
         yield from write_once(bench, errno.ENOSPC, "small/a.raw", "stop", then=errno.EIO)
         yield from write_once(bench, errno.EDQUOT, "small/a.raw")
-        yield from write_once(bench, errno.EDQUOT, "small/a.raw", "stop", then=errno.ENOSPC)
+        yield from write_once(bench, errno.EDQUOT, "small/a.raw", OF_A_START, then=errno.ENOSPC)
 
 
 def full_storage_and_dd(bench):
@@ -304,3 +308,23 @@ def test_a_played_guest_meets_what_a_real_one_does(scenario, daemons, tmp_path_f
             stack.callback(Host().run, "umount", "/sys", timeout=60)
         real = list(scenario(Real(Host(), folder, "")))
     assert_same(played, real)
+
+
+def test_qemu_pauses_for_reads_and_writes_on_each_bus_and_the_guest_is_the_same(daemons, tmp_path):
+    targets = ("dev='vda'", "dev='hda'", "dev='sda' bus='sata'", "dev='sdb' bus='scsi'", "dev='sdc' bus='usb'")
+    devices = "<controller type='scsi' model='virtio-scsi'/><controller type='usb' model='qemu-xhci'/>"
+    for number, target in enumerate(targets):
+        (tmp_path / f"{number}.raw").write_bytes(bytes(MIB))
+        devices += f"<disk type='file'><source file='{tmp_path}/{number}.raw'/><target {target}/></disk>"
+    with daemons[0], daemons[0].in_network():
+        bench = Real(Host(), str(tmp_path), "")
+        plain = bench.connection.createXML(bench.xml(devices), bench.libvirt.VIR_DOMAIN_START_PAUSED)
+        before = plain.XMLDesc()
+        plain.destroy()
+        started = error_policy.with_stop(bench.xml(devices))
+        arguments = bench.connection.domainXMLToNative("qemu-argv", started)
+        domain = bench.connection.createXML(started, bench.libvirt.VIR_DOMAIN_START_PAUSED)
+        after = domain.XMLDesc()
+        domain.destroy()
+    assert arguments.count('"werror":"stop","rerror":"stop"') == len(targets)
+    assert differences.describe_differences(before, after) == []

@@ -307,7 +307,8 @@ class Qemu:
         if self._failed_write and self.is_executing:
             request = self._failed_write
             self._failed_write = None
-            self.write(*request)
+            if self.write(*request):
+                self.world.guests.repeated(self, *request)
 
     def _do_later(self, seconds, action):
         """Have the system do something after it has executed for so long."""

@@ -26,9 +26,9 @@ def test_a_guest_with_an_agent_has_the_channel_by_which_its_init_knows_to_start_
     assert AGENT_CHANNEL in INIT
 
 
-def test_an_error_of_its_disk_pauses_the_guest():
+def test_its_disk_names_no_error_policy_as_those_of_users_do_not():
     disk = devices(disk="/srv/a.img").find("disk")
-    assert (disk.find("source").get("file"), disk.find("driver").get("error_policy")) == ("/srv/a.img", "stop")
+    assert (disk.find("source").get("file"), disk.find("driver").get("error_policy")) == ("/srv/a.img", None)
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.policy import guest_state, timing
 from kvmha.policy.host_facts import DRBD, FC, ISCSI, MULTIPATH, NFS, NVME, RBD, storage_wait
 from kvmha.remedy import advise, advise_step
+from kvmha.tools.domain.error_policy import STOP
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -201,16 +202,19 @@ def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
                 # It gives no error, or is a disk of the host itself, whose errors do not pass.
                 continue
             on_ioerror = guest.resource.params.get("on_ioerror", guest_state.DEFAULTS.on_ioerror)
-            if disk.error_policy != "stop":
+            is_ours = guest.resource.agent == GUEST_AGENT
+            if disk.error_policy != STOP and (disk.error_policy or not is_ours):
                 yield Problem(
                     subject=guest.id,
                     message="an I/O error of lost storage reaches the guest: its file systems turn read-only, and the "
                     "cluster counts the guest as healthy",
                     chain=f"{disk.target}: error_policy {disk.error_policy or 'not set'}",
-                    by_hand=(f"<driver error_policy='stop' ...> for {disk.target} in the definition of {guest.id}",),
+                    by_hand=(
+                        f"<driver error_policy='stop' ...> for {disk.target} in the definition of {guest.id}",
+                        advise(f"kvmha guest restart {guest.id}"),
+                    ),
                 )
-            elif guest.resource.agent != GUEST_AGENT or on_ioerror == guest_state.RUNNING:
-                is_ours = guest.resource.agent == GUEST_AGENT
+            elif not is_ours or on_ioerror == guest_state.RUNNING:
                 yield Problem(
                     subject=guest.id,
                     message="QEMU pauses the guest when its storage is lost, and nothing resumes the guest",

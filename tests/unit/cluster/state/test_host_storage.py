@@ -58,6 +58,15 @@ def test_a_disk_of_the_host_itself_has_no_layers():
     assert (disk.target, disk.layers, disk.why_unknown, disk.error_policy) == ("vda", (), "", "stop")
 
 
+@pytest.mark.parametrize(("running", "policy"), [("", "enospace"), ("error_policy='stop'", "stop")])
+def test_a_disk_without_an_error_policy_has_that_of_the_running_guest(running, policy):
+    host = host_with()
+    assert disk_of(host).error_policy == ""
+    domain = host_with(policy=running).files[DEFINITION].replace(b"<domain>", b"<domain type='kvm'>")
+    host.files["/run/libvirt/qemu/web1.xml"] = b"<domstatus>" + domain + b"</domstatus>"
+    assert disk_of(host).error_policy == policy
+
+
 @pytest.mark.parametrize(
     ("seconds", "wait_s", "is_endless"), [("120", 130, False), ("off", None, True), ("", None, False)]
 )

@@ -183,13 +183,6 @@ def test_what_an_earlier_process_was_told_does_not_count(host, libvirt, stopped)
     assert stopped.state == "running"
 
 
-def test_a_storage_that_comes_back_within_the_monitors_time_is_waited_for(host, libvirt, stopped):
-    host.commands[dd(DISK)] = (1, "", "dd: error reading '/var/lib/images/web1': Input/output error")
-    host.after(5.0, lambda: host.commands.update({dd(DISK): ""}))
-    assert Monitor(host, on_ioerror="resume").code == codes.DEGRADED
-    assert stopped.state == "running"
-
-
 @pytest.mark.parametrize(
     ("answer", "message"),
     [
@@ -231,7 +224,7 @@ def test_without_libvirt_the_guest_stays_paused(host, libvirt, stopped, reason, 
 
 def test_a_guest_that_somebody_resumes_during_the_monitor_has_not_failed(host, libvirt, stopped):
     host.commands[dd(DISK)] = lambda: libvirt.put_state(stopped, "running", "unpaused")
-    assert Monitor(host).code == codes.DEGRADED
+    assert Monitor(host, on_ioerror="failed").code == codes.DEGRADED
 
 
 def test_a_probe_changes_nothing(host, libvirt, stopped):

@@ -104,5 +104,5 @@ def test_a_probe_ends_no_backup_and_another_error_is_judged_as_ever(host, libvir
     assert (call(host, "monitor"), guest.job) == (codes.DEGRADED, "backup")
     guest.job = ""
     libvirt.put_state(guest, "paused", "ioerror")
-    assert call(host, "monitor", interval=10.0) == codes.ERR_GENERIC
+    assert call(host, "monitor", interval=10.0, on_ioerror="failed") == codes.ERR_GENERIC
     assert guest.state == "paused"

@@ -281,10 +281,10 @@ def test_a_process_that_libvirt_does_not_know_is_told(host, libvirt, capfd):
 def test_a_state_that_has_a_process_is_never_not_running(host, libvirt, state, why, code, capfd):
     guest = libvirt.run_guest()
     libvirt.put_state(guest, state, why)
-    assert monitor(host) == code
+    assert monitor(host, {"config": CONFIG, "on_ioerror": "failed"}) == code
     assert reason(capfd).startswith("web1 is ") is (code != codes.SUCCESS)
     host.files.pop(STATUS)
-    assert monitor(host) != codes.NOT_RUNNING
+    assert monitor(host, {"config": CONFIG, "on_ioerror": "failed"}) != codes.NOT_RUNNING
 
 
 @pytest.mark.parametrize(
@@ -341,9 +341,9 @@ def test_start_finds_the_guest_it_remembers_though_the_definition_says_another(h
 
 
 def test_start_of_a_guest_that_stands_still_here_is_a_failure(host, libvirt, capfd):
-    libvirt.put_state(libvirt.run_guest(), "paused", "ioerror")
+    libvirt.put_state(libvirt.run_guest(), "paused", "watchdog")
     assert Called(host, "start").code == codes.ERR_GENERIC
-    assert reason(capfd) == "web1 is paused by an I/O error of its disk"
+    assert reason(capfd) == "web1 is paused by its watchdog"
 
 
 @pytest.mark.parametrize("trouble", [REFUSES, UNREACHABLE])

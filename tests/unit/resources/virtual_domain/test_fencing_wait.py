@@ -36,6 +36,7 @@ def watch(request, host, libvirt, service):  # noqa: F811
     else:
         libvirt.put_state(service.guest, "paused", request.param)
         libvirt.failed_disks = ("vda",)
+        libvirt.storage_works = False
         host.commands[dd(DISK)] = ""
     return lambda seconds: {Monitor(host, 20, **params).code for _ in host.poll(seconds, 10.0)}
 

@@ -11,6 +11,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.report import KEPT_LENGTH
 from kvmha.resources.virtual_domain import start_locks
 from kvmha.storage import guest_user
+from kvmha.tools.domain import error_policy
 from kvmha.tools.libvirt import LibvirtError, qemu_conf
 from kvmha.tools.libvirt.connection import parse_qemu_cause
 from kvmha.tools.linux import security_modules
@@ -118,7 +119,7 @@ def test_a_file_of_a_server_is_qemus_for_good(host, libvirt):
 def test_other_owners_are_left_to_libvirt(host, libvirt, change):
     change(host)
     assert call(host, "start") == codes.SUCCESS
-    assert (host.owners, libvirt.guests[0].xml) == ({}, host.read(CONFIG))
+    assert (host.owners, libvirt.guests[0].xml) == ({}, error_policy.with_stop(host.read(CONFIG)))
 
 
 @pytest.mark.parametrize(("stated", "is_named"), [({"backing-filename-format": "raw"}, True), ({}, False)])

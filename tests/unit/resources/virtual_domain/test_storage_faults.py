@@ -115,7 +115,24 @@ def test_a_guest_stays_paused_unless_another_node_reads_its_disk(pair, capfd, ki
 @pytest.mark.parametrize("kind", SOURCES)
 def test_a_guest_is_restarted_if_another_node_reads_its_disk(pair, kind):
     pair.pause(kind, READS)
-    assert pair.monitor(1) == [FAILED]
+    assert pair.monitor(1, on_ioerror="failed") == [FAILED]
+
+
+@pytest.mark.parametrize(("kind", "waits"), [("file", 6), ("rbd", 1)])
+def test_by_default_that_is_only_after_a_minute_or_an_attempt_of_qemu(pair, kind, waits):
+    pair.pause(kind, READS)
+    assert (pair.monitor(9), pair.alerts) == ([DEGRADED] * waits + [FAILED], [])
+
+
+def test_a_storage_that_this_node_gets_back_within_that_minute_costs_no_restart(pair):
+    pair.pause("file", READS)
+    pair.libvirt.storage_works = True
+    for _ in range(2):
+        pair.reads["n1"] = LOST
+        pair.libvirt.put_state(pair.guest, "paused", "ioerror")
+        assert pair.monitor(5) == [DEGRADED] * 5
+        pair.reads["n1"] = READS
+        assert pair.monitor(2) == [DEGRADED, 0]
 
 
 @pytest.mark.parametrize("kind", ["file", "nbd"])
@@ -127,10 +144,19 @@ def test_a_node_that_takes_no_guests_is_no_reason_for_a_restart(pair, kind):
     assert pair.monitor(9)[5:][-1] == FAILED, "it had a minute to get its storage back too"
 
 
+def test_a_short_fault_costs_no_restart_and_is_reported_once_an_hour(pair):
+    pair.start("file")
+    pair.libvirt.failed_disks = ("vda",)
+    for rest_s, alerts in ((600, 1), (3000, 1), (0, 2)):
+        pair.libvirt.put_state(pair.guest, "paused", "ioerror")
+        assert (pair.monitor(2), pair.alerts) == ([DEGRADED, 0], ["storage-error"] * alerts)
+        pair.host.sleep(rest_s)
+
+
 def test_restarts_for_a_disk_without_a_path_end_although_it_can_be_read(pair):
     for expected in (FAILED, FAILED, FAILED, DEGRADED):
         pair.pause("rbd", READS)
-        assert pair.monitor(1) == [expected]
+        assert pair.monitor(2) == [DEGRADED, expected]
         pair.libvirt.end(pair.guest)
     assert pair.alerts == ["storage-lost"]
 

@@ -127,11 +127,13 @@ def test_a_soft_mount_is_an_error():
 
 
 def test_what_qemu_does_with_an_error_is_checked_with_who_resumes_the_guest():
-    assert found(disk(ISCSI, policy="")) == {"disk-error-policy"}
-    assert found(disk(HARD, policy="")) == set()
+    assert found(disk(ISCSI, policy="report")) == {"disk-error-policy"}
+    assert found(disk(ISCSI, policy="")) == found(disk(HARD, policy="report")) == set()
     change = examples.Change(cib=(('provider="kvmha" type="V', 'provider="heartbeat" type="V'),))
     finding, _ = healthy.report(healthy.HOST.replace(disks=(disk(ISCSI),)), change=change).findings
     assert finding.chain == "error_policy=stop; ocf:heartbeat:VirtualDomain reports a paused guest as running"
+    finding, _ = healthy.report(healthy.HOST.replace(disks=(disk(ISCSI, policy=""),)), change=change).findings
+    assert finding.chain == "vda: error_policy not set"
 
 
 @pytest.mark.parametrize(
