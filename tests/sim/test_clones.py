@@ -149,3 +149,14 @@ def test_a_clone_on_drbd_keeps_its_disks_for_its_identity_and_its_first_boot():
     done = world.kvmha("n1", "guest clone web1 web2 user=admin", rc=0)
     assert "has its own UUID, MAC addresses, machine-id, ssh host keys" in done.out
     assert "web2: running on" in done.out
+
+
+@pytest.mark.parametrize("node", ["n1", "n2"])
+def test_a_node_is_not_drained_during_a_first_boot(node):
+    world = pair.pair()
+    command, _machine = start_first_boot(world, "guest clone web1 new1 user=admin")
+    boot = find_qemu(world, "new1")
+    boot.pause()
+    assert "new1: another command works on it: guest clone" in world.kvmha(node, "drain n1", rc=2).err
+    boot.shut_down()
+    world.finish(command)

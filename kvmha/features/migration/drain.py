@@ -6,6 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from kvmha import decision_journal, running_command
+from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.command_frame.progress import say_nothing
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
@@ -24,7 +25,7 @@ from kvmha.features.migration.supervision import abort_moves, clean_up, forget_m
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible, Undisturbed
 from kvmha.policy import drain_plan, migration_devices
-from kvmha.policy.claims import CONTROL, DRAIN
+from kvmha.policy.claims import CHANGE, CONTROL, DRAIN
 from kvmha.policy.drain_plan import DrainGuest, DrainTarget
 from kvmha.policy.migration_preflight import judge_migration
 from kvmha.policy.replica import INCONSISTENT, Replica
@@ -103,7 +104,7 @@ def claim_node(
         host, "drain", kind=DRAIN, details=node, remedy=remedy, is_dry_run=is_dry_run, wait_s=wait_s, say=say
     ) as operation:
         context = MigrationContext(host, is_dry_run=is_dry_run)
-        guests = () if is_forced else _list_users(context, context.check_node(node))
+        guests = () if is_forced else _list_users(context, context.check_node(node)) + _list_new_guests(context, node)
         with operate(host, "drain", *guests, kind=CONTROL, wait_s=wait_s, say=say):
             yield MigrationContext(host) if waits else context, operation
 
@@ -116,6 +117,12 @@ def _list_users(context: MigrationContext, node: str) -> list[str]:
     stopped = (each for each in context.cib.primitives() if each.id not in running)
     users |= {each.id for each in stopped if primary_role.list_named(context.cib.effective(each))}
     return sorted(users | {guest.name for guest in context.guests_on(node)})
+
+
+def _list_new_guests(context: MigrationContext, node: str) -> list[str]:
+    """Return the guests that commands on a node are making: their copy or first boot has disks open there."""
+    own = (claim for claim in claims.query(context.access) if (claim.node, claim.kind) == (node, CHANGE))
+    return sorted({name for claim in own for name in claim.guests if context.cib.resource(name) is None})
 
 
 def plan_drain(

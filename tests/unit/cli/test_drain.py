@@ -27,7 +27,7 @@ def asked(mocker):
     done = []
     status = SimpleNamespace(is_online=True, is_standby=False)
     context = SimpleNamespace(
-        host=FakeHost(), check_node=lambda name: name, nodes=(), guests_on=lambda _node: (),
+        host=FakeHost(), check_node=lambda name: name, nodes=(), guests_on=lambda _node: (), access=None, document=None,
         status=SimpleNamespace(node=lambda _name: status, resources=()),
         cib=SimpleNamespace(properties={}, colocations=(), primitives=tuple, effective=None),
     )  # fmt: skip
@@ -37,6 +37,9 @@ def asked(mocker):
     )  # fmt: skip
     mocker.patch.object(drain, "MigrationContext", return_value=context)
     mocker.patch.object(drain, "data_loss_errors", return_value=[])
+    mocker.patch.object(drain.claims, "query", return_value=[])
+    mocker.patch.object(drain.waiting_writes, "refuse_standby")
+    mocker.patch.object(drain, "GuestShutdown")
     mocker.patch.object(drain.drain_plan, "plan_drain", return_value=plan)
     mocker.patch.object(drain.placement_check, "drain_refusals", return_value=())
     mocker.patch.object(decision_journal, "record", lambda *_words, **fields: recorded.append(fields["overridden"]))
