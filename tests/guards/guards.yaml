@@ -2277,6 +2277,28 @@ address-is-ignored:
   tests:
     - unit/tools/guest_images/test_guest_files.py::test_the_old_profiles_of_cloud_init_go_only_if_it_writes_new_ones
 
+new-guest-emulated:
+  harm: a guest is made without KVM, and stays slow on every node
+  file: actions/guest_config/guest_processor.py
+  text: 'if not is_emulated(xml):'
+  instead: 'if True:'
+  tests:
+    - sim/test_fast_guests.py::test_an_emulated_guest_is_refused_when_it_is_made_and_named_by_the_check
+
+import-starts-at-boot:
+  harm: the next boot of the Proxmox host starts the old guest beside the imported one
+  file: features/imports/guest_import.py
+  text: '*source.objections, '
+  tests:
+    - sim/test_imports.py::test_what_speaks_against_the_source_needs_override
+
+drain-during-first-boot:
+  harm: a drain takes the disks away below the first boot of a new guest
+  file: features/migration/drain.py
+  text: ' + _list_new_guests(context, node)'
+  tests:
+    - sim/test_clones.py::test_a_node_is_not_drained_during_a_first_boot
+
 second-guest-stays-stopped:
   harm: a clone, or a second guest from a backup, answers at the addresses of its origin
   file: actions/guest_config/guest_networks.py
