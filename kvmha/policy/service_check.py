@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import zlib
+
 from kvmha.policy.migrated_guest import PROBE_FOLDER
 
 TYPE_CHECKING = False
@@ -23,6 +25,13 @@ RESTARTS_ATTRIBUTE = "kvmha-restarts-"
 
 VERSION = "1"
 
+ANSWERED_FILE = "VirtualDomain-answered"
+"""The state file with ``digest_probes`` of the probes that have last ``answered`` on this node. It outlives a stop."""
+
+# The cluster's properties with the same; a name is this and the guest's.
+ANSWERED_BLOCK = "kvmha-answered"
+ANSWERED_PROPERTY = "kvmha-answered-"
+
 
 def select_probes(address: str, scripts: str) -> tuple[str, ...]:
     """Return what is asked, from the parameters service_probe and monitor_scripts.
@@ -32,6 +41,11 @@ def select_probes(address: str, scripts: str) -> tuple[str, ...]:
     if not address:
         return tuple(scripts.split())
     return (address, *(script for script in scripts.split() if not script.startswith(f"{PROBE_FOLDER}/")))
+
+
+def digest_probes(uuid: str, probes: Iterable[str]) -> str:
+    """Return what tells a guest's probes from others, and from those of a namesake. A probe may have a secret."""
+    return f"{zlib.crc32(' '.join((uuid, *probes)).encode()):08x}"
 
 
 def is_address(probe: str) -> bool:

@@ -39,6 +39,7 @@ ATTRIBUTE = "kvmha-definitions-1"
 
 RECORD_BLOCKS = (
     "kvmha-absences",
+    "kvmha-answered",
     "kvmha-applied",
     "kvmha-backups",
     "kvmha-deleted-minor-1",

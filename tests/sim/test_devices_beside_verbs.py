@@ -14,7 +14,9 @@ from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, pair
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.test_images import CREATE, OTHER, begin, list_media
+from tests.sim.test_needless_restarts import pass_time
 from tests.sim.tools.links import Links
+from tests.sim.tools.services import Services
 from tests.sim.verbs import devices
 from tests.sim.verbs.devices import FIRST, INSTALLER, SECOND, type_lines
 from tests.sim.verbs.guests import IMAGE, IMPORT, find_defined, find_qemu, to_import, with_files
@@ -50,7 +52,12 @@ def test_the_service_check_restarts_no_installer():
     world = with_image()
     command = begin(world, f"iso={NAME} service.probe=tcp://192.0.2.77:22")
     installer = find_qemu(world, "new1")
-    world.sleep(480)
+    # The installer's own sshd answers for a while.
+    world.part(Services).guests = {"192.0.2.77": "new1"}
+    pass_time(world, 130)
+    world.part(Services).dead.add(installer)
+    world.changed()
+    world.sleep(350)
     assert find_qemu(world, "new1") is installer
     installer.reboot()
     assert (world.finish(command).rc, list_media(world)) == (0, [[""]] * 2)

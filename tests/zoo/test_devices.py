@@ -54,7 +54,7 @@ def write(node, devices, machine="q35"):
 def gate(node):
     node.sh("qemu-img create -q -f qcow2 gate7.qcow2 8M")
     yield "gate7"
-    node.kvmha(("guest", "remove", "gate7"))
+    node.kvmha(("guest", "remove", "gate7", "--confirm", "gate7"))
 
 
 @pytest.fixture

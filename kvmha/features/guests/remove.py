@@ -20,7 +20,7 @@ from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description import stored_description
 from kvmha.errors import UserError
 from kvmha.features.guests import FOLDER, overview
-from kvmha.policy import firmware_copies
+from kvmha.policy import firmware_copies, service_check
 from kvmha.policy.pool_users import is_named
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
@@ -156,6 +156,7 @@ def _remove_from_configuration(
     before = live_description.with_live_disks(live_description.with_live_guests(base, live), live)
     resource_change.ResourceChange(name, before, resource_change.without_guest(before, name)).apply(root)
     own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(name))
+    own_properties.remove(root, service_check.ANSWERED_BLOCK, service_check.ANSWERED_PROPERTY + name)
     _keep_drbd_exclusions(root, name)
     constraints = resource_change.remove_resource(root, name)
     resource_change.follow_start_orders(root, live, name)

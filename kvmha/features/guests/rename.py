@@ -22,7 +22,7 @@ from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
-from kvmha.policy import backup_records, firmware_copies
+from kvmha.policy import backup_records, firmware_copies, service_check
 from kvmha.policy.unfinished_work import RENAME
 from kvmha.record import Record
 from kvmha.remedy import about, advise
@@ -225,6 +225,7 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
         editor.set_value(root, editor.require_element(root, new), "instance_attributes", "domain", new)
     for block, prefix in (
         (firmware_copies.BLOCK, firmware_copies.property_name("")),
+        (service_check.ANSWERED_BLOCK, service_check.ANSWERED_PROPERTY),
         (backup_records.BLOCK, backup_records.BACKUP),
         (backup_records.BLOCK, backup_records.PROOF),
         (undo_snapshots.BLOCK, undo_snapshots.PREFIX),

@@ -24,6 +24,7 @@ from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile import (
     addresses,
+    answered_probes,
     blocked_guests,
     closed_disks,
     configurations,
@@ -162,6 +163,7 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
         functools.partial(end_stays, context, facts, retries),
         functools.partial(networks.move_guest_away, context, facts, say),
         functools.partial(addresses.record_addresses, context, say),
+        functools.partial(answered_probes.record_answers, context),
         functools.partial(history.forget_migrations, context),
         functools.partial(history.clear_last_failures, host, context.here),
         functools.partial(retry_starts, context, facts, retries),

@@ -205,7 +205,7 @@ PARAMS = (
         shortdesc="Address of the service inside the guest",
         longdesc="""tcp://HOST:PORT, which must accept a connection, or http://HOST:PORT/PATH, which must answer with a
         status below 400. Monitors of depth 20 (op monitor OCF_CHECK_LEVEL=20) ask it. The guest is degraded while the
-        service fails, and failed when that has lasted for the monitor's timeout less 10 s.""",
+        service fails, and failed when that has lasted for the monitor's timeout less 10 s, if it has ever answered.""",
     ),
     Param(
         name="monitor_scripts",

@@ -1,7 +1,8 @@
 """Judge a guest by its service, over several monitors of depth 20.
 
-Invariant: a guest counts as failed only if its service has failed in two monitors or more, for the whole timeout, with
-no other cause in sight, and if restarts have not proved useless. Until then it is degraded.
+Invariant: a guest counts as failed only if its service has answered these probes once, and has then failed in two
+monitors or more, for the whole timeout, with no other cause in sight, and if restarts have not proved useless. Until
+then it is degraded.
 """
 
 from __future__ import annotations
@@ -59,6 +60,8 @@ class ServiceCheck:
         self._run = dict(self._stored) if is_own else {"pid": str(pid), "restarts": self._stored.get("restarts", "")}
         self._timeout_s = max((agent.env.timeout or agent.time_left()) - service_check.MONITOR_SLACK_S, 1.0)
         self._boot_s = int(agent.param("boot_timeout"))
+        uuid = qemu_process.complete_identity(agent.host, guest).uuid
+        self._digest = service_check.digest_probes(uuid, service_probes.list_probes(agent))
         self._asked_at = agent.host.now()
         self._is_due = self._asked_at - float(self._run.get("since", "inf")) >= self._timeout_s
 
@@ -72,6 +75,8 @@ class ServiceCheck:
             return self._judge_failure(finding)
         if finding.code == codes.DEGRADED:
             self._run.pop("since", None)
+        else:
+            self._note_answer()
         if self._stored:
             self._store(is_over=finding.code == codes.SUCCESS)
         return finding
@@ -124,6 +129,35 @@ class ServiceCheck:
             elif {name: value for name, value in self._run.items() if value} != self._stored:
                 state_file.write(self._host, STATE_FILE, self._agent.env.instance, self._run)
 
+    # ------------------------------------------------------------- the first answer
+
+    def _has_answered_here(self) -> bool:
+        noted = state_file.read(self._host, service_check.ANSWERED_FILE, self._agent.env.instance)
+        return noted.get("answered") == self._digest
+
+    def _note_answer(self) -> None:
+        """Note that the probes are right; kvmha cluster watch tells the other nodes."""
+        if not self._has_answered_here():
+            with contextlib.suppress(OSError):
+                values = {"answered": self._digest}
+                state_file.write(self._host, service_check.ANSWERED_FILE, self._agent.env.instance, values)
+
+    def _find_doubt_of_probe(self) -> str:
+        """Return why the probe itself may be wrong; nothing if it has answered on any node."""
+        if self._has_answered_here():
+            return ""
+        from kvmha.tools.pacemaker import crm_attribute
+
+        name = service_check.ANSWERED_PROPERTY + self._agent.env.instance
+        try:
+            recorded = crm_attribute.read_property(self._host, name, timeout=self._answer_s())
+        except CommandError:
+            return "but the cluster does not say whether it has ever answered"
+        if recorded != self._digest:
+            return "and has never answered (is its probe right?)"
+        self._note_answer()
+        return ""
+
     # ------------------------------------------------------------- other causes
 
     def _is_starting(self) -> bool:
@@ -140,6 +174,8 @@ class ServiceCheck:
         """
         if self._is_being_installed():
             return "but its installer is still in its drive"
+        if doubt := self._find_doubt_of_probe():
+            return doubt
         if self._may_have_rebooted():
             return "perhaps since a reboot"
         fault = self._agent.find_outer_fault(self._guest) or self._find_cut_network() or self._find_silent_guests()

@@ -11,7 +11,7 @@ from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
 from kvmha.resources.virtual_domain import VirtualDomain
 from kvmha.tools.ceph import health
-from kvmha.tools.pacemaker import cib, crm_mon
+from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.fakes import HANGS, REFUSES, SILENT, UNREACHABLE
 
@@ -364,6 +364,7 @@ def scripts(host, guest):
     host.commands[cib.query_argv()] = (102, "", "")
     host.commands.update({(*ATTRIBUTE, "--update", f"1 {count} {NOW}"): (102, "", "") for count in (1, 2)})
     host.commands["attrd_updater", "--query", "--all", "--name", ATTRIBUTE[-1]] = (102, "", "")
+    host.commands[crm_attribute.read_property_argv("kvmha-answered-web1")] = (102, "", "")
     host.wall_clock = lambda: float(NOW)
     host.commands.update({(path,): "all is well\n" for path in (ONE, TWO, THREE)})
     return lambda path, answer: host.commands.update({(path,): answer})
@@ -371,6 +372,11 @@ def scripts(host, guest):
 
 def monitor_twice(host, reason, timeout=30.0, **params):
     """Return the code of a monitor of depth 20 that comes after one with a failure, and after the service's timeout."""
+    answers = {(path,): host.commands[path,] for path in (ONE, TWO, THREE)}
+    host.commands.update(dict.fromkeys(answers, "all is well\n"))
+    Monitor(host, 20, timeout, **params)
+    reason()
+    host.commands.update(answers)
     assert Monitor(host, 20, timeout, **params).code == codes.DEGRADED
     reason()
     host.sleep(timeout)

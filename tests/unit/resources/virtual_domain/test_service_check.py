@@ -18,7 +18,7 @@ from kvmha.tools.block import dmsetup
 from kvmha.tools.domain.disks import Image
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.network import service_probe
-from kvmha.tools.pacemaker import attrd_updater, cib
+from kvmha.tools.pacemaker import attrd_updater, cib, crm_attribute
 from kvmha.tools.qemu import qemu_process
 from tests.fakes import UNREACHABLE
 from tests.unit.resources.virtual_domain.test_deep_monitor import (  # noqa: F401 (fixtures)
@@ -44,7 +44,7 @@ def alerts(monkeypatch):
 
 
 class Service:
-    """It refuses, until a test says otherwise. Its timeout is 20 s."""
+    """It has answered once, and refuses until a test says otherwise. Its timeout is 20 s."""
 
     def __init__(self, host, libvirt, running):
         self.host = host
@@ -79,7 +79,27 @@ def service(host, libvirt, guest, alerts, monkeypatch):  # noqa: F811
     host.commands[cib.query_argv()] = (102, "", "")
     host.which = lambda _program: None
     host.wall_clock = host.now
+    played.error = 0
+    assert played.monitor(interval=1.0) == [0]
+    played.error = errno.ECONNREFUSED
     return played
+
+
+def test_a_probe_that_has_never_answered_restarts_nothing(service, reason):  # noqa: F811
+    mistyped = "tcp://10.0.0.6:80"
+    for _ in range(10):
+        assert service.monitor(probe=mistyped) == [DEGRADED]
+        assert "service fails, and has never answered" in reason()
+    service.error = 0
+    assert service.monitor(probe=mistyped) == [0]
+    service.error = errno.ECONNREFUSED
+    assert service.monitor(2, probe=mistyped) == [DEGRADED, FAILED]
+
+
+def test_a_cluster_that_does_not_say_whether_a_probe_has_answered_decides_nothing(service, host):
+    host.which = lambda program: program
+    host.commands[crm_attribute.read_property_argv("kvmha-answered-web1")] = CommandTimeout
+    assert service.monitor(3, probe="tcp://10.0.0.6:80") == [DEGRADED] * 3
 
 
 @pytest.mark.parametrize(("interval", "tolerated"), [(5.0, 4), (20.0, 1), (600.0, 1)])

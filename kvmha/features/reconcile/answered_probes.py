@@ -1,0 +1,49 @@
+"""Record in the cluster which services have answered, so that every node knows it after a migration or a failover.
+
+The monitor notes the first answer only on its own node: a write of its own could abort a migration's transition.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kvmha.ocf import state_file
+from kvmha.policy import service_check
+from kvmha.tools.pacemaker import consent
+from kvmha.tools.pacemaker.cib import own_properties
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
+from kvmha.tools.qemu import qemu_process
+
+if TYPE_CHECKING:
+    from kvmha.features.migration.context import GuestResource, MigrationContext
+    from kvmha.tools.pacemaker.cib import Element
+
+
+def record_answers(context: MigrationContext) -> bool:
+    """Record those of this node's guests; tell whether nothing is left to do. Raises CommandError, UserError."""
+    recorded = own_properties.read(context.cib, service_check.ANSWERED_BLOCK)
+    guests = context.guests_on(context.here)
+    answered = {
+        service_check.ANSWERED_PROPERTY + guest.name: digest
+        for guest in guests
+        if (digest := _read_answered(guest)) and consent.may_act(context.document, context.status, guest.name)
+    }
+    if answered.items() <= recorded.items():
+        return True
+
+    def edit(root: Element) -> None:
+        # A guest may have been removed since; the change of the configuration starts the next run.
+        if root.get("epoch") == context.document.root.get("epoch"):
+            own_properties.write(root, service_check.ANSWERED_BLOCK, {**recorded, **answered})
+
+    return apply_when_quiet(context.host, edit)
+
+
+def _read_answered(guest: GuestResource) -> str:
+    """Return the digest of a guest's present probes if they have answered here; else nothing."""
+    noted = state_file.read(guest.host, service_check.ANSWERED_FILE, guest.name).get("answered")
+    if not noted:
+        return ""
+    probes = service_check.select_probes(guest.param("service_probe"), guest.param("monitor_scripts"))
+    uuid = qemu_process.complete_identity(guest.host, guest.identity).uuid
+    return noted if noted == service_check.digest_probes(uuid, probes) else ""
