@@ -327,7 +327,8 @@ GUEST = (
         1,
         86_400,
         default=60,
-        help="How long it takes to shut down by itself; its power is cut after that.",
+        help="How long it takes to shut down by itself. Pacemaker's own stop cuts its power 10 s later, after 70 s at "
+        "the earliest; kvmha guest stop waits longer, and gives up.",
     ),
     number_field(
         "lock_time",
