@@ -2831,6 +2831,54 @@ thin-written-since:
   tests:
     - unit/storage/test_thin_blocks.py
 
+thin-write-without-zeroing:
+  harm: a writer skips zeros, and the disk has old data of other volumes there
+  file: storage/layers.py
+  text: 'if write and is_raw_device and'
+  instead: 'if False and'
+  tests:
+    - sim/test_thin_pools.py::test_no_writer_reaches_a_device_in_a_pool_that_does_not_zero
+
+thin-restore-without-zeroing:
+  harm: a restore that cannot be made leaves its guest stopped, as half written
+  file: actions/guest_data/overwritten_disks.py
+  text: 'layers.find_zeroing_error(host, disk.path)'
+  instead: '""'
+  tests:
+    - sim/test_thin_pools.py::test_no_restore_writes_into_a_pool_that_does_not_zero
+
+thin-image-without-zeroing:
+  harm: a new guest has old data of other volumes where its image has zeros
+  file: features/guests/new_disk.py
+  text: 'layers.find_zeroing_error(host, path)'
+  instead: '""'
+  tests:
+    - sim/test_thin_pools.py::test_no_image_is_copied_to_a_volume_of_a_pool_that_does_not_zero
+
+thin-peer-without-zeroing:
+  harm: the replica of the other node gets old data beside each write
+  file: features/reconcile/thin_pool_repairs.py
+  text: 'if not thin_pools.query_without_zeroing(host, devices):'
+  instead: 'if True:'
+  tests:
+    - sim/test_thin_pools.py::test_a_restore_after_somebody_has_switched_the_zeroing_off_gives_both_replicas_just_the_backup
+
+thin-snapshot-in-use:
+  harm: the watch releases a metadata snapshot that a backup reads, which then takes data for zeros
+  file: tools/block/lvm.py
+  text: 'host.lock(METADATA_LOCK, timeout=0.0)'
+  instead: 'host.lock(f"{METADATA_LOCK}2", timeout=0.0)'
+  tests:
+    - sim/test_thin_pools.py::test_the_watch_releases_the_metadata_snapshot_of_a_dead_backup_and_the_pool_frees_blocks_again
+
+thin-snapshot-foreign:
+  harm: the watch releases the metadata snapshot of another program
+  file: tools/block/lvm.py
+  text: 'if name not in marks:'
+  instead: 'if False:'
+  tests:
+    - unit/tools/block/test_lvm.py
+
 clone-replicas-parted:
   harm: a clone's replicas are declared equal, although one had missed a write
   file: features/guests/clone_origin.py

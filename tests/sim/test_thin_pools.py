@@ -5,12 +5,13 @@ from __future__ import annotations
 import pytest
 
 from kvmha.policy.units import GIB, MIB
+from kvmha.storage import layers
 from kvmha.tools.block import lvm
 from tests.sim import clusters, invariants
 from tests.sim.guests import END, REWIND
 from tests.sim.moments import held
 from tests.sim.pair import IMAGE, NODES, replica
-from tests.sim.refusals import assert_refused
+from tests.sim.refusals import assert_call_refused, assert_refused
 from tests.sim.test_thin_disks import DISK, FAR, FIELDS, read_disk, stop, write
 from tests.sim.tools import timers
 from tests.sim.tools.lvm import OLD_DATA, Lvm
@@ -89,6 +90,16 @@ def test_no_restore_writes_into_a_pool_that_does_not_zero():
     stop_zeroing(world, "n1")
     for line in (RESTORE, "snapshot restore web1 --confirm web1"):
         assert_refused(world, line, NO_ZEROING)
+
+
+def test_no_writer_reaches_a_device_in_a_pool_that_does_not_zero():
+    def write_to_it(host):
+        with layers.reach(host, layers.plain_disk(host, "/dev/drbd100"), write=True):
+            pass
+
+    world = timers.stop(large_chunks())
+    stop_zeroing(world, "n1")
+    assert_call_refused(world, write_to_it, NO_ZEROING, error=layers.LayerError)
 
 
 def test_no_image_is_copied_to_a_volume_of_a_pool_that_does_not_zero():
