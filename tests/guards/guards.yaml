@@ -1477,6 +1477,22 @@ update-waits-for-commands:
 
 # --------------------------------------------------------------------------------------------------------- pools
 
+pool-grows-for-snapshot:
+  harm: a person's snapshot is deleted from a pool that could grow
+  file: actions/guest_data/pool_room.py
+  text: 'if self._extend(pool):'
+  instead: 'if False:'
+  tests:
+    - sim/test_room_for_snapshots.py::test_the_pool_is_extended_for_a_snapshot_of_a_person
+
+snapshot-goes-only-for-guests:
+  harm: a person's snapshot is deleted although no guest would pause
+  file: actions/guest_data/pool_room.py
+  text: 'filter(is_urgent, '
+  instead: 'filter(None, '
+  tests:
+    - sim/test_room_for_snapshots.py::test_where_a_full_pool_fails_writes_the_snapshot_goes_once_a_tight_pool_grows
+
 prune-unknown-users:
   harm: pool prune deletes a disk although a node that may use it cannot be asked
   file: policy/pool_users.py
@@ -1593,6 +1609,60 @@ rbd-open-image:
     - unit/actions/pools/test_rbd_refusals.py::test_an_image_is_deleted_only_once_it_is_closed
 
 # ------------------------------------------------------------------------------------------ backups and restores
+
+backup-after-stop:
+  harm: what a guest wrote before its stop is in no backup
+  file: policy/backup_plan.py
+  text: 'last.was_stopped or guest in known.stopped:'
+  instead: 'last.was_stopped:'
+  tests:
+    - unit/policy/test_backup_plan.py::test_a_stop_needs_a_backup_whatever_the_clocks_say
+
+stopped-backup-after-foreign-start:
+  harm: a guest that another program has started and stopped counts as backed up
+  file: tools/pacemaker/cib/stopped_backups.py
+  text: ' if words[guest] <= set(backups[guest].stopped_as)'
+  tests:
+    - sim/test_backups_of_stopped_guests.py::test_a_start_by_another_program_counts_too
+
+stopped-backup-after-start:
+  harm: a reboot hides that a guest has run since its backup
+  file: tools/pacemaker/cib/target_role.py
+  text: 'if role != STOPPED:'
+  instead: 'if False:'
+  tests:
+    - sim/test_backups_of_stopped_guests.py::test_a_start_between_two_runs_of_the_timer_counts_although_the_history_is_lost
+
+stopped-backup-after-restore:
+  harm: what is written to the disks of a stopped guest is in no backup
+  file: tools/pacemaker/cib/kept_stopped.py
+  text: 'stopped_backups.mark_changed(root, name)'
+  instead: 'pass'
+  tests:
+    - sim/test_backups_of_stopped_guests.py::test_a_change_of_a_stopped_guest_is_backed_up
+
+no-backup-of-guest-away:
+  harm: the old disks of a guest at another site become its newest backup
+  file: policy/backup_plan.py
+  text: '"it is at another site": guest.is_at_other_site or guest.lacks_ticket,'
+  tests:
+    - unit/policy/test_backup_plan.py::test_the_old_disks_of_a_guest_at_another_site_are_not_backed_up
+
+backup-gives-way:
+  harm: a command works on disks that the timer's backup still holds
+  file: actions/command_frame/claims.py
+  text: 'return self._wait_for_way(published)'
+  instead: 'return None'
+  tests:
+    - sim/test_backups_of_stopped_guests.py::test_the_timer_gives_way_to_a_command_on_its_stopped_guest
+
+no-bitmap-removed-at-arrival:
+  harm: libvirt's hook writes to an image that the source of a migration has open
+  file: resources/virtual_domain/snapshot_revert.py
+  text: 'if host.exists(state_file.path(ARRIVING, domain)):'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_snapshot_revert.py::test_no_image_of_a_guest_that_arrives_is_opened
 
 backup-guest-started:
   harm: a backup of a stopped guest that has started meanwhile counts as whole
