@@ -2358,7 +2358,8 @@ new-guest-emulated:
 import-starts-at-boot:
   harm: the next boot of the Proxmox host starts the old guest beside the imported one
   file: features/imports/guest_import.py
-  text: '*source.objections, '
+  text: '*source.objections'
+  instead: '*()'
   tests:
     - sim/test_imports.py::test_what_speaks_against_the_source_needs_override
 
