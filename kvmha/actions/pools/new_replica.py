@@ -4,16 +4,20 @@ With new metadata DRBD compares every block. Instead, the new replica gets the g
 counts, and a bitmap of its own with all that either thin volume has blocks for. DRBD then copies what one of the two
 bitmaps marks. Any other block was zeros on both nodes, and the peer has not written it since.
 
-Invariant: the replica stays Inconsistent until that resync has ended, and gets its generation last. So after an
-interruption, or with a generation that no longer fits, DRBD compares everything.
+Invariant: the replica stays Inconsistent until that resync has ended, and gets its generation last, once its bitmap has
+been read back. So after an interruption, with a bitmap that lacks a part, or with a generation that no longer fits,
+DRBD compares everything.
 """
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import used_parts
 from kvmha.cluster.description.pool_resources import drbd_resource, metadata_volume
+from kvmha.host import CommandError
+from kvmha.policy import byte_ranges
 from kvmha.tools.drbd import generation, metadata_dump
 
 if TYPE_CHECKING:
@@ -28,7 +32,12 @@ RESTORE = 'set -e; cat > "$0"; "$@" "$0"; rm "$0"'
 
 
 def limit_first_resync(access: NodeAccess, disk: PoolDisk, new: DrbdNode, source: DrbdNode) -> None:
-    """Change the metadata that were just created, if the blocks of both nodes are known. Raises CommandError."""
+    """Change the metadata that were just created, if the blocks of both nodes are known, and no step fails."""
+    with contextlib.suppress(CommandError):
+        _mark_used_parts(access, disk, new, source)
+
+
+def _mark_used_parts(access: NodeAccess, disk: PoolDisk, new: DrbdNode, source: DrbdNode) -> None:
     current = source.query_replica(disk) if new.survey.version.startswith("8.") else None
     if current is None or not current.is_up_to_date:
         return
@@ -42,7 +51,16 @@ def limit_first_resync(access: NodeAccess, disk: PoolDisk, new: DrbdNode, source
     (own,) = generations
     shared = own.current if own.base == generation.NO_GENERATION else own.base
     metadata = f"/dev/{metadata_volume(disk)}"
-    restore = metadata_dump.restore_argv(disk.minor, metadata)
-    dump = metadata_dump.format_dump(size, (*there, *here))
-    new.host.run("sh", "-c", RESTORE, f"/run/kvmha-metadata-{disk.name}", *restore, given=dump, timeout=TIMEOUT_S)
-    new.run(*metadata_dump.set_generation_argv(disk.minor, metadata, shared))
+    used = byte_ranges.merge((*there, *here))
+    restore = (
+        "sh",
+        "-c",
+        RESTORE,
+        f"/run/kvmha-metadata-{disk.name}",
+        *metadata_dump.restore_argv(disk.minor, metadata),
+    )
+    new.host.run(*restore, given=metadata_dump.format_dump(size), timeout=TIMEOUT_S)
+    new.host.run(*metadata_dump.mark_argv(metadata), given=metadata_dump.format_marks(size, used), timeout=TIMEOUT_S)
+    marked = metadata_dump.parse_marks(new.run(*metadata_dump.dump_argv(disk.minor, metadata), timeout=TIMEOUT_S))
+    if not byte_ranges.subtract(used, marked):
+        new.run(*metadata_dump.set_generation_argv(disk.minor, metadata, shared))

@@ -299,8 +299,7 @@ class _PoolRepair:
             others = [self._storage.parts[node] for node in disk.nodes if node != self._node]
             if len(others) == 1:
                 # Without this, DRBD compares the whole disk.
-                with contextlib.suppress(CommandError):
-                    new_replica.limit_first_resync(self._storage.access, disk, part, *others)
+                new_replica.limit_first_resync(self._storage.access, disk, part, *others)
 
     def _start_replicas(self) -> None:
         """Have a node that is online use its replicas, also those that an interrupted repair has made."""

@@ -8,7 +8,7 @@ from tests.sim.files import Device
 from tests.sim.programs import Exit, NotPlayed, installed, program
 from tests.sim.tools import drbd_configuration, drbd_connection, drbd_order
 from tests.sim.tools.block_devices import LiveFile, hide_device, show_device
-from tests.sim.tools.drbd_metadata import Metadata, parse_dump
+from tests.sim.tools.drbd_metadata import Metadata
 from tests.sim.tools.drbd_replica import (
     CONSISTENT,
     DISK_STATES,
@@ -425,22 +425,6 @@ def _change(module, call, resource, minor):
         request(replica, CHANGES[call])
     else:
         raise NotPlayed(("drbdadm", *call, resource.name))
-
-
-@program("drbdmeta")
-def drbdmeta(process):
-    """Play what kvmha asks of it: a dump without a generation is restored, and a generation is set."""
-    _program, _force, minor, _version, path, _index, verb, argument = process.argv
-    disk = process.node.files.get(path).content
-    if disk.is_attached:
-        raise Exit(20, f"Device '{minor}' is configured!")
-    if verb == "restore-md":
-        disk.drbd_metadata = parse_dump(process.node.host.read(argument))
-    elif verb == "set-gi":
-        disk.drbd_metadata.current = int(argument, 16)
-    else:
-        raise NotPlayed(process.argv)
-    process.world.changed()
 
 
 @program("dmesg")

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 NEW = 4
 """The generation of metadata that were just created."""
 
@@ -84,19 +82,6 @@ class Metadata:
         flags = (self.is_consistent, self.was_up_to_date, self.was_primary, self.was_connected, False,
                  self.is_peer_outdated, self.shows_crash)  # fmt: skip
         return ":".join([*(f"{number:016X}" for number in numbers), *(str(int(flag)) for flag in flags)]) + "\n"
-
-
-def parse_dump(text):
-    """Return new metadata with the size and the bitmap of a dump, whose words have all bits or none."""
-    metadata = Metadata()
-    metadata.size = int(re.search(r"la-size-sect (\d+);", text)[1]) * 512
-    start = 0
-    for count, word in re.findall(r"(\d+) times (\w+);", text):
-        end = start + int(count) * 64 * BIT
-        if int(word, 16):
-            metadata.bitmap.add(start, min(end, metadata.size))
-        start = end
-    return metadata
 
 
 def compare(own, other, *, primaries):

@@ -9,7 +9,7 @@ import os
 from tests.sim.disk import SECTOR, Disk
 from tests.sim.files import Device, File
 from tests.sim.programs import Exit, NotPlayed, program
-from tests.sim.tools import images, nbd
+from tests.sim.tools import drbdmeta, images, nbd
 from tests.sim.tools.image_arguments import open_named, parse_options
 from tests.sim.tools.images import CLUSTER, RESIZE, WRITE, ImageError
 
@@ -255,8 +255,10 @@ def qemu_img(process):
 
 @program("qemu-io")
 def qemu_io(process):
-    """Play the test of a lock, and the dump of some sectors."""
+    """Play the test of a lock, the dump of some sectors, and marks in DRBD's bitmap."""
     options, (path,) = parse_options(process.argv[1:], ("-r",), ("-f", "-c"))
+    if "-c" not in options:
+        return drbdmeta.write_bitmap(process, path)
     if "-r" in options and options["-c"].startswith("read -v "):
         offset, size = map(int, options["-c"].split()[2:])
         with opened(process, path, options) as image:
