@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import sys
 from typing import TYPE_CHECKING
 
@@ -115,7 +116,16 @@ def repair(args: argparse.Namespace, host: Host) -> int:
 
 
 def answer(args: argparse.Namespace, host: Host) -> int:
-    """Print for another node what names the disks on this one, or where a device has data."""
+    """Print for another node what names the disks on this one, where a device has data, or their checksums."""
+    if args.sums:
+        from kvmha.storage import page_sums
+
+        device, parts = args.sums
+        if not re.fullmatch(r"[0-9]+\+[0-9]+(,[0-9]+\+[0-9]+)*", parts):
+            raise UserError(f"--sums: not a list of parts: {parts[:40]!r} (expected START+LENGTH,... in bytes)")
+        numbers = [int(number) for number in re.split("[+,]", parts)]
+        print(page_sums.read(host, device, zip(numbers[::2], numbers[1::2])))
+        return 0
     if args.used:
         from kvmha.actions.pools import used_parts
 

@@ -405,6 +405,7 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
             ),
         )
         reasons.append(_reason("drbd-hook", FORBIDS, message))
+    reasons += [_make_refusal("drbd-differs", doubt) for doubt in view.doubts]
     for disk in view.drbd:
         if not disk.is_connected:
             message = f"{disk.name}: not connected to {view.target}, so the two replicas would diverge"

@@ -77,6 +77,8 @@ class PoolDisk(Record):
     """Of the guest whose definition got it last, and whose data it has: a name may be another guest's by now."""
     order: str = ""
     """What the command that made it with its guest was told, and the state of its source, as digests."""
+    is_made_whole: bool = False
+    """On DRBD, it is younger than kvmha 0.4.0, whose later replicas of a disk lacked the data beyond 1 TiB."""
 
     @property
     def is_left_over(self) -> bool:

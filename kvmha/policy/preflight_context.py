@@ -150,6 +150,8 @@ class PreflightContext(Record):
     placing: SchedulerPlacement = SchedulerPlacement()
     stp_delays_s: dict[str, int] = {}  # noqa: RUF012 (as above)
     """The guest's bridges that run spanning tree on the target, each with the time for which it blocks a new port."""
+    doubts: tuple[str, ...] = ()
+    """Why replicas of the guest's disks that are UpToDate may not have the same data, each with its remedy."""
 
 
 class Preflight(Record):

@@ -71,7 +71,7 @@ SLOW_STORIES = {
     "lab/test_getting_started.py::test_a_host_that_was_replaced": "node replace",
     "lab/test_drill.py::test_a_drill_that_is_aborted": "drill abort",
     "lab/drbd/test_commands.py::test_a_split_brain": "drbd heal",
-    "lab/drbd/test_commands.py::test_verify_finds": "drbd verify",
+    "lab/drbd/test_commands.py::test_verify_finds": "drbd verify, drbd mend",
     "lab/drbd/test_losses.py::test_a_loss_that_is_accepted": "drbd promote",
     "lab/drbd/test_pools.py::test_two_guests_are_made": "pool repair",
     "lab/drbd/test_upgraded_pair.py::test_a_pair_is_upgraded": "drbd convert",

@@ -18,8 +18,9 @@ TESTS = {
     "lab/drbd/snapshot*",
     "kvmha/actions/images/": "zoo/installation lab/guest_create",
     "kvmha/actions/pools/": "disks/* backups/ceph_pool lab/pool_upkeep lab/drbd/*pool* lab/drbd/week "
-    "*/thin_disks contract/metadata_dump",
-    "kvmha/actions/replication/": "lab/drbd/commands lab/drbd/losses lab/drbd/written_apart",
+    "*/thin_disks */large_replicas contract/metadata_dump",
+    "kvmha/actions/replication/": "lab/drbd/commands lab/drbd/losses lab/drbd/written_apart "
+    "lab/drbd/large_replicas sim/replica_comparison",
     "kvmha/actions/sandbox/": "contract/backup_proof backups/try site/rehearse lab/*backup*",
     "kvmha/actions/status/": "contract/status_generated unit/actions/status/*browser lab/remedies lab/log_and_page",
     "kvmha/alert/": "lab/cold_start lab/pacemaker_alerts",

@@ -115,7 +115,8 @@ def test_every_timer_has_its_service_and_only_what_harms_nobody_is_on_from_the_i
     enabled = systemctl.parse_preset((checkout / "packaging/systemd/kvmha.preset").read_text())
     assert enabled == (
         "kvmha-fence-prove.timer", "kvmha-alerts.timer", "kvmha-start-files.timer", "kvmha-backup.timer",
-        "kvmha-snapshot.timer", "kvmha-site-pull.timer", "kvmha-site-watch.timer", "kvmha-site-boot.service",
+        "kvmha-snapshot.timer", "kvmha-drbd-verify.timer",
+        "kvmha-site-pull.timer", "kvmha-site-watch.timer", "kvmha-site-boot.service",
         "kvmha-lost-drill.path", "kvmha-incidents.path", "kvmha-after-fencing.path",
         "kvmha-power-on.service", "kvmha-power.timer", "kvmha-watch.timer", "kvmha-shutdown-boot.service",
         "kvmha-cold-start.service",

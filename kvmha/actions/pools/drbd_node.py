@@ -17,6 +17,7 @@ from kvmha.resources.drbd import lasting_file
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
+from kvmha.tools.drbd.metadata_dump import BITMAP_RATIO
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -38,9 +39,6 @@ STATE_FOLDERS = ("/var/lib/kvmha/drbd", FENCE_MARKS, SPLIT_BRAIN_MARKS)
 
 METADATA_TAG = "kvmha-has-metadata"
 """On the volume for the metadata, once they are written."""
-
-BITMAP_RATIO = 32_768
-"""Bytes of a disk for each byte of a peer's bitmap: a bit for 4 KiB."""
 
 SURVEY = f"""\
 uname -n
@@ -260,6 +258,11 @@ class DrbdNode:
             lvm.remove_volumes(self.host, names)
         with contextlib.suppress(AttributeError):
             del self.volumes
+
+    def list_snapshots(self, disk: PoolDisk) -> set[str]:
+        """Return the volumes of the snapshots that kvmha has made of a disk."""
+        volumes = self.query_volumes().values()
+        return {volume.name for volume in volumes if volume.origin == data_volume(disk) and _is_snapshot(volume)}
 
     def _forget(self, disk: PoolDisk, *paths: str) -> None:
         records = (f"{root}{folder}/{disk.name}" for root in (lasting_file.SPARES, "") for folder in STATE_FOLDERS)

@@ -11,7 +11,7 @@ import functools
 import os
 from typing import TYPE_CHECKING
 
-from kvmha.actions.pools import absent_nodes, drbd_resources, held_disks, lone_replica, replica_bans
+from kvmha.actions.pools import absent_nodes, drbd_resources, held_disks, lone_replica, replica_bans, replica_doubts
 from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.actions.pools.drbd_node import DrbdNode, owner_tag
 from kvmha.actions.pools.storage import PoolStorage
@@ -244,6 +244,7 @@ class DrbdStorage(PoolStorage):
             port=port,
             nodes=self.nodes,
             diskless=self.pool.diskless,
+            is_made_whole=True,
         )
 
     def describe(self, disk: PoolDisk) -> ClusterDescription:
@@ -394,6 +395,8 @@ class DrbdStorage(PoolStorage):
                     "each of the pool's nodes (clone it to another pool)",
                 )
             )
+        if is_captured and (doubt := replica_doubts.find(cib.query_document(self.host).records).get(disk.name)):
+            raise UserError(doubt)
         try:
             self._require_in_step(disk, must_be_equal=is_captured)
         except CommandError as error:

@@ -21,6 +21,7 @@ from kvmha.remedy import about, advise
 from kvmha.resources.drbd import held_role
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import attrd_updater, cib, promotion_constraints
+from kvmha.tools.pacemaker.cib import comparisons
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -65,7 +66,10 @@ def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> 
         return held
     status = safety.query_status(host)
     node = node or safety.own_node(host, status)
+    compared = comparisons.read(cib.query_document(host).records)
     for name in held:
+        if name in compared and node in compared[name].lacking_kib:
+            raise UserError(about(name, f"its replica on {node} lacks data"), advise(f"kvmha drbd mend {name}"))
         promoted = attrd_updater.query_all(host, HELD_ROLE_PREFIX + name, timeout=TIMEOUT_S) or {}
         for other in sorted(promoted.keys() - {node}):
             remedy = "a guest or a command uses it there: wait until that ends, or see " + advise("kvmha drbd status")

@@ -1,30 +1,42 @@
-"""Have DRBD compare the replicas of a resource while it is in use."""
+"""Compare the replicas of a resource while it is in use, and keep the result in the cluster.
+
+A disk of a pool is compared by ``page_comparison``. Any other resource is verified by DRBD, which needs no ssh.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import math
 from typing import TYPE_CHECKING, Final
 
 from kvmha.actions.command_frame.frame import record_task
-from kvmha.actions.replication import replica_checks, resync, storage_report
+from kvmha.actions.replication import page_comparison, replica_checks, resync, storage_report
 from kvmha.actions.replication.storage_report import StorageCheck
-from kvmha.host import CommandError
-from kvmha.policy import resync_progress
+from kvmha.host import CommandError, CommandFailed, CommandMissing
+from kvmha.policy import replica_comparison, resync_progress
 from kvmha.policy.formats import format_duration
 from kvmha.policy.replica import CONNECTED, PRIMARY
+from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.policy.resync_progress import ResyncSample
 from kvmha.policy.split_brain import format_kib
+from kvmha.policy.units import KIB
 from kvmha.record import Record
+from kvmha.remedy import about, advise, with_remedy
 from kvmha.resources.drbd.local_replica import LocalReplica, local_replicas, not_up_error
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import comparisons, pool_disks
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from kvmha.actions.replication.resync import OnProgress
     from kvmha.host import Host
+    from kvmha.policy.pools import PoolDisk
     from kvmha.policy.replica import Replica
+    from kvmha.tools.pacemaker.cib import Cib
 
 ESTABLISHED: Final = "Established"
 """DRBD's state of an idle replication."""
@@ -34,6 +46,9 @@ QUERY_TIMEOUT_S = 60.0
 
 START_TIMEOUT_S = 20.0
 """Seconds for DRBD to start."""
+
+QUIET_TIMEOUT_S = 3600.0
+"""Seconds for the migrations to end that a result would disturb."""
 
 
 class Comparison(Record):
@@ -45,6 +60,13 @@ class Comparison(Record):
     """None if it was not compared completely."""
     seconds: float
     trouble: str = ""
+    lacking_kib: dict[str, int] = {}  # noqa: RUF012 (nobody changes it)
+    """By node, how much of what differs is zeros there."""
+
+    @property
+    def found(self) -> ReplicaComparison:
+        """What differs."""
+        return ReplicaComparison(differs_kib=self.differs_kib or 0, lacking_kib=self.lacking_kib)
 
 
 def list_own_resources(host: Host) -> list[str]:
@@ -100,23 +122,76 @@ def compare_all(
     """Compare one resource after the other, as one task; ``on_end`` is called after each. Raises UserError."""
     if not resources:
         return []
-    comparisons = []
+    results = []
     with record_task(host, "drbd verify", details=" ".join(resources)) as operation:
         for resource in resources:
-            comparisons.append(compare(host, resource, on_progress))
+            results.append(compare(host, resource, on_progress))
             on_end()
-        operation.end(0 if all(comparison.differs_kib == 0 for comparison in comparisons) else 1)
-    return comparisons
+        operation.end(0 if all(comparison.differs_kib == 0 for comparison in results) else 1)
+    return results
 
 
 def compare(host: Host, resource: str, on_progress: OnProgress) -> Comparison:
-    """Compare one resource, and wait for the result. Raises UserError if it is not up."""
+    """Compare one resource, and store the result. Raises UserError if it is not up, CommandError."""
     replica = _query_replica(host, resource)
     started_at = host.now()
     comparison = _unstarted_comparison(replica)
-    trouble = comparison.trouble or _start_verify(host, replica)
-    comparison = comparison.replace(trouble=trouble) if trouble else _wait_for_result(host, comparison, on_progress)
-    return comparison.replace(seconds=host.now() - started_at)
+    if comparison.trouble:
+        return comparison
+    live = _query_cluster(host)
+    disk = pool_disks.read(live).get(resource) if live is not None else None
+    if disk is not None:
+        comparison = _compare_pages(host, comparison, disk, replica, on_progress)
+    elif trouble := _start_verify(host, replica):
+        comparison = comparison.replace(trouble=trouble)
+    else:
+        comparison = _wait_for_result(host, comparison, on_progress)
+    comparison = comparison.replace(seconds=host.now() - started_at)
+    if live is not None:
+        _store(host, comparison, disk, comparisons.read(live).get(resource))
+    return comparison
+
+
+def _query_cluster(host: Host) -> Cib | None:
+    """Return the cluster's configuration; None if this node runs no cluster."""
+    with contextlib.suppress(CommandFailed, CommandMissing):
+        return cib.query_document(host).records
+    return None
+
+
+def _store(host: Host, comparison: Comparison, disk: PoolDisk | None, last: ReplicaComparison | None) -> None:
+    now = round(host.wall_clock())
+    if not comparison.trouble:
+        store_result(host, comparison.resource, comparison.found.replace(at=now))
+    # A lost peer has a line of its own in the status, and its return lets the timer begin again.
+    elif not replica_comparison.is_suspect(disk, last) and not plan_comparison(host, comparison.resource).trouble:
+        failed = (last or ReplicaComparison()).replace(failed_at=now, trouble=comparison.trouble)
+        store_result(host, comparison.resource, failed)
+
+
+def store_result(host: Host, resource: str, result: ReplicaComparison) -> None:
+    """Write a result into the cluster's configuration, as soon as nothing migrates. Raises CommandError."""
+    for _ in host.poll(QUIET_TIMEOUT_S, 10.0):
+        if apply_when_quiet(host, lambda root: comparisons.write(root, resource, result)):
+            return
+    raise CommandError((f"{resource}:",), "its comparison is not recorded, as migrations do not end")
+
+
+def _compare_pages(
+    host: Host, comparison: Comparison, disk: PoolDisk, replica: Replica, on_progress: OnProgress
+) -> Comparison:
+    samples: tuple[ResyncSample, ...] = ()
+
+    def show(remaining: int, total: int) -> None:
+        nonlocal samples
+        samples = resync_progress.keep_recent(samples, ResyncSample(at=host.now(), remaining_kib=remaining / KIB))
+        on_progress(disk.name, "comparing", resync_progress.measure_resync(samples, total_kib=total / KIB))
+
+    try:
+        found = page_comparison.compare(host, disk, (replica.volumes[0].size_kib or 0) * KIB or disk.size, show)
+    except CommandError as error:
+        return comparison.replace(trouble=str(error))
+    return comparison.replace(differs_kib=found.differs_kib, lacking_kib=found.lacking_kib)
 
 
 def _wait_for_result(host: Host, comparison: Comparison, on_progress: OnProgress) -> Comparison:
@@ -164,20 +239,15 @@ def out_of_sync_kib(replica: Replica) -> int:
     return sum(volume.out_of_sync_kib or 0 for peer in replica.peers for volume in peer.volumes)
 
 
-def describe_repair(host: Host, name: str) -> str:
-    """Return how the differences are copied. At a new connection DRBD 9 forgets them, and copies nothing."""
-    local = LocalReplica(host, name)
-    if not _has_primary(local.replica):
-        return (
-            "promoted nowhere, so DRBD does not know which replica is the right one (start its guest, and verify again)"
-        )
-    if not commands.is_version_9(local.replica):
-        steps = f"on the other node: drbdadm disconnect {name}, then drbdadm connect {name}"
-        return f"the next connection copies the differences from the promoted replica ({steps})"
-    differing = [peer.name for peer in local.replica.peers if any(each.out_of_sync_kib for each in peer.volumes)]
-    targets = differing if local.replica.is_promoted else [local.node]
-    steps = "; ".join(f"drbdadm invalidate-remote --reset-bitmap=no {name}:{target}" for target in targets)
-    return f"to copy the differences, run on the promoted node: {steps}"
+def describe_result(result: Comparison) -> str:
+    """Return what a comparison has found, with the remedy."""
+    name = result.resource
+    if result.trouble or not result.differs_kib:
+        return about(name, f"not compared: {result.trouble}" if result.trouble else "its replicas are equal")
+    text = replica_comparison.describe_difference(result.found)
+    if not result.found.is_harmful:
+        text += ", as pages do that a guest changes in flight"
+    return with_remedy(about(name, text), advise(f"kvmha drbd mend {name}"))
 
 
 def check_disks(
@@ -197,10 +267,10 @@ def check_disks(
 
 
 def write_report(
-    host: Host, path: str, comparisons: Sequence[Comparison], checks: Sequence[StorageCheck], *, has_passed: bool
+    host: Host, path: str, results: Sequence[Comparison], checks: Sequence[StorageCheck], *, has_passed: bool
 ) -> None:
     """Write the comparisons and the checks of the disks as a page of HTML. Raises UserError."""
-    lines = [*map(_as_check, comparisons), *checks]
+    lines = [*map(_as_check, results), *checks]
     storage_report.write_report(host, path, "Replicas of DRBD", lines, has_passed=has_passed)
 
 

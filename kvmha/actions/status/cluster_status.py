@@ -138,7 +138,7 @@ def gather_status(
     status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, live.reports)
     status = status.with_more(*server_room_losses.make_points(snapshot), *live.power)
     status = status.with_more(*lost_definitions.make_points(source.document.text))
-    status = _with_site(host, status, source)
+    status = _with_comparisons(_with_site(host, status, source), source.document.records, host.wall_clock())
     if source.status is not None:
         status = _with_pools(host, guest_waits.with_current_waits(host, status, after, of_libvirt), source)
         status = split_status.with_timer(host, status, snapshot, live.reports)
@@ -231,6 +231,17 @@ def _with_site(host: Host, status: ProtectionStatus, source: Source) -> Protecti
     # A saved cluster does not tell when the standby site has answered, and that is no fault.
     watch = read_watch(host) if source.status is not None else Watch(home="", standby=source.site.standby or "")
     return with_site(status, source.site, source.document, now=host.wall_clock(), watch=watch)
+
+
+def _with_comparisons(status: ProtectionStatus, live: Cib, now: float) -> ProtectionStatus:
+    if not any("drbd_resource" in each.params for each in live.primitives()):
+        return status
+    from kvmha.actions.status import comparison_status
+
+    # The point "pools" tells of a disk's record that cannot be read.
+    with contextlib.suppress(UserError):
+        return status.with_more(*comparison_status.make_points(live, now))
+    return status
 
 
 def _with_pools(host: Host, status: ProtectionStatus, source: Source) -> ProtectionStatus:

@@ -55,4 +55,5 @@ def add(subparsers: Any) -> None:
         add_change_options(verb)
     at_node = verbs.add_parser("at-node", description="For other nodes: what uses the disks on this node.")
     at_node.add_argument("--used", nargs=2, metavar=("DEVICE", "BYTES"), help="instead, where a device has data")
+    at_node.add_argument("--sums", nargs=2, metavar=("DEVICE", "PARTS"), help="instead, the checksums of its pages")
     at_node.set_defaults(handler=run_late("pool.answer"))

@@ -23,6 +23,7 @@ def add(subparsers: Any) -> None:
     _add_status(verbs)
     _add_sync(verbs)
     _add_verify(verbs)
+    _add_mend(verbs)
     _add_heal(verbs)
     _add_promote(verbs)
     _add_convert(verbs)
@@ -58,7 +59,7 @@ def _add_verify(verbs: Any) -> None:
     verb = verbs.add_parser(
         "verify",
         help="compare the replicas block by block, while they are in use",
-        description="Have DRBD compare all blocks of a resource's replicas while it is in use, and show the progress "
+        description="Compare the data of a resource's replicas while it is in use, and show the progress "
         "and the differences. Exit code 0: the replicas are equal; 1: they differ, or were not compared "
         "completely; 2: bad input.",
     )
@@ -69,6 +70,7 @@ def _add_verify(verbs: Any) -> None:
         dest="everything",
         help="all that are promoted here, and a share of those promoted nowhere",
     )
+    verb.add_argument("--due", action="store_true", help="for the timer: only those of them that are due, with alerts")
     verb.add_argument(
         "--report", metavar="FILE", help="write a page of HTML, with the SHA-256 of each side if it is not in use"
     )
@@ -77,6 +79,22 @@ def _add_verify(verbs: Any) -> None:
     )
     add_change_options(verb)
     verb.set_defaults(handler=run_late("drbd.verify.run"))
+
+
+def _add_mend(verbs: Any) -> None:
+    verb = verbs.add_parser(
+        "mend",
+        help="end the differences that a comparison has found",
+        description="Copy what differs from the replica that has the data, or else from the one that the guest uses. "
+        "Until that is done, the guest can run only there. Exit code 0: all replicas are up to date; 1: they are not; "
+        "2: refused.",
+    )
+    verb.add_argument("resource", metavar="RESOURCE")
+    verb.add_argument("--from", dest="source", default="", metavar="NODE", help="copy from this node's replica")
+    verb.add_argument("--confirm", metavar="RESOURCE", help="the resource's name, if data are overwritten by zeros")
+    verb.add_argument("--no-wait", action="store_true", help="do not wait until all replicas are up to date")
+    add_change_options(verb)
+    verb.set_defaults(handler=run_late("drbd.mend.run"))
 
 
 def _add_heal(verbs: Any) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.actions.replication import storage_report, verify
+from kvmha.actions.replication import storage_report, verify, verify_timer
 from kvmha.cli import output
 from kvmha.cli.drbd.terminal import ProgressLine
 from kvmha.cli.storage_report import print_checks
@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Compare one resource after the other; return 0 if all replicas are equal."""
+    if args.due:
+        return _run_due(args, host)
     if bool(args.resource) == args.everything:
         raise UserError("give either the name of a resource, or --all")
     if args.report is not None:
@@ -35,12 +37,18 @@ def run(args: argparse.Namespace, host: Host) -> int:
     checks, differs = verify.check_disks(host, names, reads_checksums=bool(args.report), measures=args.measure_disks)
     are_equal = all(result.differs_kib == 0 for result in results) and not differs
     if results and not args.json:
-        _print_results(host, results)
+        _print_results(results)
         print_checks(checks)
     report.finish(verified=results, **({"storage": checks} if checks else {}))
     if args.report:
         verify.write_report(host, args.report, results, checks, has_passed=are_equal)
     return 0 if are_equal else 1
+
+
+def _run_due(args: argparse.Namespace, host: Host) -> int:
+    if args.resource or args.everything or args.report or args.measure_disks or args.dry_run or args.json:
+        raise UserError("--due: takes no resource and no other option")
+    return int(bool(verify_timer.run_due(host, print)))
 
 
 def _print_plan(args: argparse.Namespace, comparisons: list[Comparison], report: output.ChangeReport) -> int:
@@ -57,8 +65,8 @@ def _print_plan(args: argparse.Namespace, comparisons: list[Comparison], report:
     return 1 if any(comparison.trouble for comparison in comparisons) else 0
 
 
-def _print_results(host: Host, results: list[Comparison]) -> None:
+def _print_results(results: list[Comparison]) -> None:
     output.print_table(("resource", "size", "differs", "took", ""), map(verify.format_cells, results))
     for result in results:
         if result.differs_kib:
-            print(f"{result.resource}: {verify.describe_repair(host, result.resource)}")
+            print(verify.describe_result(result))

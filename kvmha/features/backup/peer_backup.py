@@ -18,7 +18,7 @@ from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.actions.guest_data.snapshot_create import SnapshotMaker
-from kvmha.actions.pools import held_disks
+from kvmha.actions.pools import held_disks, replica_doubts
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup.backup_job import definition_files
@@ -35,6 +35,7 @@ from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
+from kvmha.tools.pacemaker import cib
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -138,6 +139,9 @@ def _prepare_snapshot(
     disks = thin_replicas.find_disks(host, guest, definition, own.without)
     if not all(parse_hard_disks(definition)[disk.target].image.is_plain for disk in disks):
         # The other node would read the volume, below encryption and slices.
+        return None
+    if replica_doubts.find(cib.query_document(host).records).keys() & {disk.resource for disk in disks}:
+        # The other node's replica may not have what the guest reads.
         return None
     thin_replicas.find_volumes(host, disks)
     cluster = cluster_source.gather_live_snapshot(host)

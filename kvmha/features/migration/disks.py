@@ -7,6 +7,7 @@ import os
 from typing import TYPE_CHECKING
 
 from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, decision_journal
+from kvmha.actions.pools import replica_doubts
 from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 from kvmha.cluster.state.missing_needs import SshView, find_missing, list_needs
 from kvmha.errors import UserError
@@ -225,6 +226,13 @@ def gather_drbd_disks(
         )
         for disk in sorted(set(_drbd_resources(context, guest)))
     )
+
+
+def list_doubts(context: MigrationContext, guest: str) -> tuple[str, ...]:
+    """Return why the replicas of a guest's disks may not have the same data. Raises UserError."""
+    names = sorted(set(_drbd_resources(context, guest)))
+    doubts = replica_doubts.find(context.cib) if names else {}
+    return tuple(doubts[name] for name in names if name in doubts)
 
 
 def _drbd_resources(context: MigrationContext, guest: str) -> Iterator[str]:

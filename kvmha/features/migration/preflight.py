@@ -118,6 +118,7 @@ def gather_preflight(context: MigrationContext, guest: GuestResource, target: st
         # Nobody waits for the answers of a node that is off, again for each guest.
         there=LibvirtNode(silence="offline"),
         drbd=disks.gather_drbd_disks(context, guest.name, _block_devices(xml), source=source, target=target),
+        doubts=disks.list_doubts(context, guest.name),
         local_files=local_files,
         own_disks=() if context.copies_disks else disks.find_own_disks(context, guest, xml, target),
         cut_nodes=_find_cut_nodes(context, xml),

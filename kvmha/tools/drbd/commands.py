@@ -65,6 +65,16 @@ def invalidate_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -
     return (*drbdadm_argv(configuration), "invalidate", resource)
 
 
+def invalidate_remote_argv(resource: str) -> tuple[str, ...]:
+    """Copy this node's data over those of a connected peer, which is Inconsistent meanwhile (drbdadm(8))."""
+    return ("drbdadm", "invalidate-remote", resource)
+
+
+def detach_argv(resource: str) -> tuple[str, ...]:
+    """Take the disk from this node's replica, which stays connected."""
+    return ("drbdadm", "detach", resource)
+
+
 def primary_argvs(replica: Replica, *, force: bool = False) -> list[tuple[str, ...]]:
     """Promote; by force also without current data."""
     return _per_resource_or_minor(replica, "primary", *(("--force",) if force else ()))

@@ -93,9 +93,9 @@ def quiet(pair):
 def repair(pair, here, there):
     """Type what kvmha drbd verify says of replicas that differ."""
     remedy = pair.run(here, "kvmha", "drbd", "verify", RESOURCE, ok=(1,), timeout=300).out.splitlines()[-1]
-    for command in re.findall(r"drbdadm [^,;)]+", remedy):
-        pair.run(there if "on the other node" in remedy else here, *command.split())
-    pair.wait("the two blocks are copied", pair.is_in_step)
+    (command,) = re.findall(r"\((kvmha drbd mend .*)\)", remedy)
+    assert f"copying from {here} to {there}" in pair.run(here, *command.split(), timeout=600).out
+    assert pair.is_in_step()
 
 
 @pytest.mark.slow(rare="the same with DRBD 9 or on virtual machines; the pair of getting started has it with 8.4")

@@ -8,7 +8,7 @@ import json
 from kvmha.policy.pools import KEPT_S, READY
 from kvmha.policy.units import MIB
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks
+from kvmha.tools.pacemaker.cib import comparisons, pool_disks
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
 from tests.sim.guests import DROP, END, REWIND
@@ -70,7 +70,8 @@ def is_pruned(world):
 
 
 def is_verified(world):
-    return any(f"{VDA}: verified" in text for _time, text in world.events) and is_replicated(world, VDA)
+    last = comparisons.read(cib.parse(invariants.find_partitions(world)[0].cib.text)).get(VDA)
+    return last is not None and not last.differs_kib and is_replicated(world, VDA)
 
 
 def list_snapshots(world):
@@ -161,6 +162,16 @@ def with_split_brain():
 
 
 @clusters.stored
+def with_difference():
+    """A comparison has found that n2 lacks a record of vda."""
+    world = pair()
+    replica(world, "n1", VDA).lower.write(LATER, b"only here")
+    world.kvmha("n1", f"drbd verify {VDA}", rc=1)
+    world.settle()
+    return world
+
+
+@clusters.stored
 def with_snapshot():
     """web1 has a snapshot, and has written since."""
     world = pair()
@@ -199,6 +210,8 @@ CASES = [
         "pool repair n2", lambda world: is_replicated(world, VDA, VDB), with_replaced_host, spared="^power cut of n1 ",
     ),
     _case(f"drbd verify {VDA}", is_verified, points=10),
+    # Until the copy has ended, the data are on n1 only.
+    _case(f"drbd mend {VDA}", is_verified, with_difference, points=10, spared="^power cut of n1 "),
     # Until the copy has ended, the kept data are on n2 only, and the guest must not start from those of n1.
     _case(
         f"drbd heal {VDA} --discard n1 --confirm {VDA}", lambda world: is_replicated(world, VDA), with_split_brain,

@@ -14,6 +14,7 @@ from kvmha.actions.command_frame.frame import SAME_COMMAND
 from kvmha.actions.command_frame.guest_watch import RunWatch
 from kvmha.actions.guest_config.change import read_kept_definition
 from kvmha.actions.guest_config.old_configurations import MOVED
+from kvmha.actions.pools import replica_doubts
 from kvmha.errors import UserError
 from kvmha.features.guests.disks import mirror
 from kvmha.features.guests.disks.changed_guest import DiskOutcome, claim_guest
@@ -139,6 +140,9 @@ def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> P
         raise guest.refusal(disk.target, limits.ENCRYPTED, "pools do not encrypt their disks")
     guest.refuse_other_nodes(storage)
     storage.refuse_unready()
+    if begun is None and (doubt := replica_doubts.find(guest.pools.live).get(guest.find_drbd(name_source(disk)))):
+        # The old disk is deleted with both its replicas.
+        raise UserError(doubt)
     with image.refusing():
         size = image.query_size()
         domain = guest.libvirt.domain(guest.identity) if is_open else None

@@ -6,7 +6,7 @@ import json
 
 from kvmha.cli.main import main
 from kvmha.tools import drbd, ssh
-from kvmha.tools.pacemaker import promotion_constraints
+from kvmha.tools.pacemaker import cib, promotion_constraints
 from tests.fakes import FakeHost
 
 COMMON = "66389A5C7B517562"
@@ -52,6 +52,7 @@ class Node(FakeHost):
         self.commands[("drbdadm", "dump-xml", "r1")] = DUMP
         self.commands[("drbdadm", "get-gi", "r1")] = lambda: f"{self.generation}:{'0' * 16}:{'0' * 16}:1:1:0:0:0:0:0\n"
         self.commands[promotion_constraints.query_argv()] = (102, "", "not connected")
+        self.commands[cib.query_argv()] = (102, "", "not connected")
 
     def wall_clock(self) -> float:
         return 600.0 + self.clock - 1000.0

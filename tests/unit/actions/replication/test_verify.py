@@ -32,11 +32,7 @@ def test_what_differs_is_told_and_how_it_is_mended(host, capsys):
     assert json.loads(capsys.readouterr().out)["verified"][0]["differs_kib"] == 8
     host.out_of_sync = 0
     assert run(host, "verify", "r1") == 1
-    assert "promoted nowhere" in capsys.readouterr().out
-    host.out_of_sync = 0
-    host.role = "Primary"
-    assert run(host, "verify", "r1") == 1
-    assert "drbdadm disconnect r1" in capsys.readouterr().out
+    assert capsys.readouterr().out.splitlines()[-1].endswith("(kvmha drbd mend r1)")
 
 
 @pytest.mark.parametrize(

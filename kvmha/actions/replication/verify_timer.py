@@ -1,0 +1,96 @@
+"""The comparisons that nobody has to ask for: the work of kvmha-drbd-verify.timer."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kvmha import alert
+from kvmha.actions.admission import safety
+from kvmha.actions.command_frame.frame import record_task
+from kvmha.actions.replication import mend, verify
+from kvmha.errors import UserError
+from kvmha.nodes.lock import HeldError
+from kvmha.policy import replica_comparison
+from kvmha.remedy import about, advise, with_remedy
+from kvmha.tools.pacemaker import cib, consent
+from kvmha.tools.pacemaker.cib import comparisons, pool_disks
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from kvmha.host import Host
+
+ALERT = "replicas-differ"
+
+AFTER_BOOT_S = 6 * 3600.0
+"""Until then resyncs and the starts of guests have the disks to themselves, but for a disk that may lack data."""
+
+
+def run_due(host: Host, say: Callable[[str], None]) -> list[str]:
+    """Compare those of this node's resources that are due, and return the errors. Raises UserError, CommandError."""
+    errors = []
+    for name in _list_due(host):
+        with record_task(host, "drbd verify", details=name, is_background=True) as operation:
+            result = verify.compare(host, name, lambda *_progress: None)
+            operation.end(int(bool(result.trouble or result.found.is_harmful)))
+        say(verify.describe_result(result))
+        if result.trouble:
+            errors.append(verify.describe_result(result))
+        elif result.found.is_harmful:
+            alert.tell(host, ALERT, name, verify.describe_result(result))
+    for name, guest in _list_mendable(host):
+        try:
+            mend.mend(host, name, say=say, confirm=_refuse, is_background=True)
+        except HeldError as error:
+            say(str(error))
+        else:
+            text = about(name, f"the missing data are being copied from the replica on which {guest} runs")
+            alert.tell(host, ALERT, name, with_remedy(text, "see " + advise(f"kvmha drbd sync {name}")))
+    return errors
+
+
+def _list_own(host: Host) -> list[str]:
+    """Return this node's share of the resources that kvmha's agents run, and the cluster manages."""
+    names = verify.list_own_resources(host)
+    if not names:
+        return []
+    document = cib.query_document(host)
+    status = safety.query_status(host)
+    own = (each for each in document.records.primitives() if consent.may_act(document, status, each.id))
+    allowed = {each.params.get("drbd_resource") for each in own}
+    return [name for name in names if name in allowed and not verify.plan_comparison(host, name).trouble]
+
+
+def _list_due(host: Host) -> list[str]:
+    names = _list_own(host)
+    if not names:
+        return []
+    live = cib.query_document(host).records
+    disks = pool_disks.read(live)
+    last = comparisons.read(live)
+    suspects = [name for name in names if replica_comparison.is_suspect(disks.get(name), last.get(name))]
+    if suspects or host.now() < AFTER_BOOT_S:
+        return suspects
+    return [name for name in names if replica_comparison.is_due(last.get(name), host.wall_clock())]
+
+
+def _list_mendable(host: Host) -> list[tuple[str, str]]:
+    """Return the resources that no person has to choose for, each with its guest, which runs here."""
+    live = cib.query_document(host).records
+    differing = {name: last for name, last in comparisons.read(live).items() if last.lacking_kib}
+    if not differing:
+        return []
+    status = safety.query_status(host)
+    here = safety.own_node(host, status)
+    running = {each.name for each in status.resources if each.nodes == (here,)}
+    return [
+        (name, guest)
+        for name in _list_own(host)
+        if name in differing and replica_comparison.is_mended_unasked(differing[name], here)
+        for guest in mend.list_guests(live, name)[:1]
+        if guest in running
+    ]
+
+
+def _refuse(question: str) -> None:
+    raise UserError(question)
