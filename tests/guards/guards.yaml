@@ -2887,6 +2887,84 @@ refused-copy-outlasts-a-start:
 
 # ------------------------------------------------------------------------------------------------- thin volumes
 
+new-replica-bitmap-not-read-back:
+  harm: a new replica is UpToDate without the data that its bitmap did not mark
+  file: actions/pools/new_replica.py
+  text: 'if not byte_ranges.subtract(used, marked):'
+  instead: 'if True:'
+  tests:
+    - sim/test_large_replicas.py::test_a_bitmap_that_lacks_a_part_gets_no_generation
+
+migration-to-doubtful-replica:
+  harm: a guest migrates to a replica that is empty beyond 1 TiB
+  file: policy/migration_preflight.py
+  text: 'for doubt in view.doubts]'
+  instead: 'for doubt in ()]'
+  tests:
+    - sim/test_replica_comparison.py::test_a_large_disk_of_an_earlier_release_does_not_migrate_until_it_is_compared
+
+clone-of-doubtful-replica:
+  harm: a clone counts as whole, although one of its replicas has the holes of its origin's
+  file: actions/pools/drbd_storage.py
+  text: 'if is_captured and (doubt := '
+  instead: 'if False and (doubt := '
+  tests:
+    - sim/test_replica_comparison.py::test_no_copy_is_made_of_a_disk_in_doubt
+
+move-of-doubtful-replica:
+  harm: a move copies the empty replica, and deletes the one with the data
+  file: features/guests/disks/move.py
+  text: 'if begun is None and (doubt := '
+  instead: 'if False and (doubt := '
+  tests:
+    - sim/test_replica_comparison.py::test_no_copy_is_made_of_a_disk_in_doubt
+
+backup-of-doubtful-replica:
+  harm: a backup is read from the other node's replica, which lacks data
+  file: features/backup/peer_backup.py
+  text: 'if replica_doubts.find('
+  instead: 'if False and replica_doubts.find('
+  tests:
+    - sim/test_replica_comparison.py::test_no_backup_is_read_from_a_replica_that_differs
+
+hold-of-lacking-replica:
+  harm: a snapshot, a backup or a copy of a stopped guest has the zeros of the replica that lacks data
+  file: actions/pools/held_disks.py
+  text: 'if name in compared and '
+  instead: 'if False and '
+  tests:
+    - sim/test_replica_comparison.py::test_a_guest_on_the_empty_replica_overwrites_nothing_and_a_person_chooses
+
+mend-under-a-guest:
+  harm: the data under a running guest are exchanged
+  file: actions/replication/mend.py
+  text: 'if node != source and node in nodes'
+  instead: 'if False'
+  tests:
+    - sim/test_replica_comparison.py::test_a_guest_on_the_empty_replica_overwrites_nothing_and_a_person_chooses
+
+mend-with-zeros-unconfirmed:
+  harm: the only replica with the data is overwritten with zeros
+  file: actions/replication/mend.py
+  text: 'if source in last.lacking_kib:'
+  instead: 'if False:'
+  tests:
+    - sim/test_replica_comparison.py::test_a_guest_on_the_empty_replica_overwrites_nothing_and_a_person_chooses
+
+timer-mends-from-the-empty-side:
+  harm: the timer copies zeros over the data
+  file: policy/replica_comparison.py
+  text: ' or promoted in last.lacking_kib'
+  tests:
+    - unit/policy/test_replica_comparison.py
+
+page-in-flight-counts:
+  harm: a page that is being written counts as missing data, and a replica is rebuilt
+  file: actions/replication/page_comparison.py
+  text: ' if again.get(offset) == sums'
+  tests:
+    - sim/test_replica_comparison.py::test_a_page_that_is_being_written_is_no_difference
+
 thin-replica-behind:
   harm: a backup has zeros where a replica that is behind has no blocks yet
   file: storage/thin_blocks.py

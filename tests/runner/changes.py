@@ -51,7 +51,7 @@ TESTS = {
     "kvmha/features/restore/": "backups/* zoo/* lab/backup lab/disaster",
     "kvmha/features/site/": "site/* contract/nsupdate_hook backups/last_backup lab/*site* lab/drbd/second_site",
     "kvmha/features/snapshots/": "backups/image_snapshots backups/ceph_pool zoo/* lab/image_snapshots "
-    "lab/drbd/snapshot*",
+    "lab/drbd/snapshot* backups/undo",
     "kvmha/features/update/": "unit/features/update/report_page lab/update lab/upgrade_from_*",
     "kvmha/firmware/": "lab/firmware zoo/*",
     "kvmha/lab/": "lab/lab lab/debian_13 lab/failover lab/invariants lab/main_story lab/rack* lab/*vagrant*",
