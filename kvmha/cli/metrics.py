@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Callable
     from typing import Any
 
     from kvmha.host import Host
@@ -32,6 +33,8 @@ def add(subparsers: Any) -> None:
         help="serve /metrics, and a page for people at /, until interrupted (default: port 9664 of this node's address "
         "on the cluster's first link; 0.0.0.0 is every address)",
     )
+    where.add_argument("--collect", metavar="FOLDER", help="answer on sockets there, as kvmha-collector.service does")
+    parser.add_argument("--collector", metavar="FOLDER", help="with --serve: only pass on what those sockets answer")
     parser.add_argument(
         "--libvirt",
         choices=("auto", "yes", "no"),
@@ -43,24 +46,38 @@ def add(subparsers: Any) -> None:
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Print, write or serve the metrics."""
+    from kvmha.errors import UserError
     from kvmha.features.metrics import textfile
 
-    path = "" if args.textfile is None else textfile.resolve_path(host, args.textfile)
+    if args.collector is not None and args.serve is None:
+        raise UserError("--collector: only with --serve")
+    if args.serve is not None or args.collect is not None:
+        _serve(args, host)
+    elif args.textfile is not None:
+        path = textfile.resolve_path(host, args.textfile)
+        textfile.write(host, path, _make_renderer(args, host)())
+    else:
+        print(_make_renderer(args, host)(), end="")
+    return 0
+
+
+def _serve(args: argparse.Namespace, host: Host) -> None:
+    from kvmha.features.metrics import collector_sockets, pages, server
+
+    if args.collector is not None:
+        served = collector_sockets.connect(args.collector)
+    else:
+        served = pages.make_pages(host, _make_renderer(args, host))
+    if args.collect is not None:
+        collector_sockets.serve(host, args.collect, served)
+    else:
+        server.serve(host, args.serve, served, on_ready=lambda url: print(f"serving {url}", flush=True))
+
+
+def _make_renderer(args: argparse.Namespace, host: Host) -> Callable[[], str]:
     from kvmha.features.metrics.collector_runner import CollectorRunner, make_collectors
     from kvmha.features.metrics.samples import TextRenderer
 
     runner = CollectorRunner(host, make_collectors(host, args.libvirt))
     renderer = TextRenderer()
-
-    def render_metrics() -> str:
-        return renderer.render(runner.gather())
-
-    if args.serve is not None:
-        from kvmha.features.metrics import server
-
-        server.serve(host, args.serve, render_metrics, on_ready=lambda url: print(f"serving {url}", flush=True))
-    elif path:
-        textfile.write(host, path, render_metrics())
-    else:
-        print(render_metrics(), end="")
-    return 0
+    return lambda: renderer.render(runner.gather())

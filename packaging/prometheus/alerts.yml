@@ -393,7 +393,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: no values of {{ $labels.collector }}, and other alerts need them (run systemctl status kvmha-exporter there)"
+          summary: "{{ $labels.instance }}: no values of {{ $labels.collector }}, and other alerts need them (run systemctl status kvmha-collector there)"
 
       - alert: KvmhaTextfileOld
         # node_exporter goes on serving what kvmha metrics --textfile wrote last, whatever has happened since.

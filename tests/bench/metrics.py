@@ -68,7 +68,8 @@ import json, subprocess, sys, time, urllib.request
 ports, count, pause = json.loads(sys.argv[1])
 def used(unit):
     command = ["systemctl", "show", "--property=CPUUsageNSec", "--value", unit]
-    return int(subprocess.run(command, capture_output=True, check=True).stdout) / 1e6
+    command += ["kvmha-collector"] * (unit == "kvmha-exporter")
+    return sum(map(int, subprocess.run(command, capture_output=True, check=True).stdout.split())) / 1e6
 scrapes, before = [], {unit: used(unit) for unit in ports}
 for _ in range(count):
     for unit, port in ports.items():

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import re
 import threading
-import time
 
 import pytest
 
-from kvmha.features.metrics.shared_answer import FRESH_S
 from kvmha.features.metrics.table import COLLECTORS
 from tests.lab import monitoring
 from tests.lab.story_lab import note_time
@@ -80,27 +77,17 @@ def test_every_node_tells_of_itself_and_of_the_cluster_while_a_guest_moves(expor
     cluster.wait("the migration is counted", lambda: count_moves(cluster) == moves + 1, limit=20)
 
 
-AS_EXPORTER = ("setpriv", "--reuid=kvmha-exporter", "--regid=haclient", "--clear-groups")
+AS_EXPORTER = """\
+status=/proc/$(systemctl show --value --property=MainPID kvmha-exporter)/status
+grep -q '^CapBnd:.0*$' $status || exit 99
+ids() { sed -n "s/^$1:\\s*//p" $status | xargs; }
+groups=$(echo $(ids Gid) $(ids Groups) | tr ' ' ,)
+exec setpriv --reuid="$(ids Uid | cut -d ' ' -f 1)" --regid="${groups%%,*}" --groups="$groups" "$@"
+"""
 CHANGE = ("crm_attribute", "--type=crm_config", "--name=cluster-recheck-interval", "--update=14min")
 
 
-@pytest.mark.slow(rare="a cluster with Pacemaker's ACLs")
-def test_with_the_role_of_the_docs_the_exporter_reads_all_and_changes_nothing(exporters, checkout):
-    cluster = exporters
-    node = exporters.nodes[0]
-    commands = re.findall(r"^    (pcs acl .*)$", (checkout / "docs/metrics.md").read_text(), re.MULTILINE)
-    assert len(commands) == 3
-    try:
-        for command in commands:
-            cluster.run(node, *command.split())
-        refused = cluster.run(node, *AS_EXPORTER, *CHANGE, ok=None)
-        assert refused.rc != 0
-        assert "Permission denied" in refused.err
-        # An answer serves for some seconds.
-        time.sleep(FRESH_S)
-        _, lines = scrape(cluster, node)
-        assert failed_collectors(lines) == []
-        assert 'kvmha_guest_wanted{guest="web1"} 1.0' in lines
-    finally:
-        for command in ("disable", "user delete kvmha-exporter", "role delete read-only"):
-            cluster.run(node, "pcs", "acl", *command.split(), ok=None)
+def test_the_process_at_the_port_cannot_change_the_cluster(exporters):
+    as_exporter = (exporters.nodes[0], "sh", "-c", AS_EXPORTER, "sh")
+    assert "haclient" not in exporters.run(*as_exporter, "id").out
+    assert exporters.run(*as_exporter, *CHANGE, ok=None).rc != 0

@@ -12,8 +12,8 @@ import pytest
 
 from kvmha.alert import silent_devices
 from kvmha.cli import main
+from kvmha.cluster.description.host_network import EXPORTER_PORT
 from kvmha.features.drill.faults.network import QNETD_PORT
-from kvmha.features.metrics import server
 from manual import headline_figures, site_pages, verb_pages
 from tests.lab import typed_page
 
@@ -114,7 +114,7 @@ def test_the_tables_of_files_have_what_the_code_keeps_and_nothing_else():
 
 def test_the_ports_beside_the_generated_table_are_those_of_the_code():
     text = typed_page.section(read("docs/files-ports-security.md"), "Ports").partition("<!-- end -->")[2]
-    assert re.findall(r"TCP (\d+)", text) == [str(silent_devices.PORT), QNETD_PORT, str(server.PORT)]
+    assert re.findall(r"TCP (\d+)", text) == [str(silent_devices.PORT), QNETD_PORT, str(EXPORTER_PORT)]
 
 
 def test_code_and_messages_name_pages_that_exist():

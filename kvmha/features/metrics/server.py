@@ -5,15 +5,14 @@ from __future__ import annotations
 import errno
 import socket
 import socketserver
-import sys
+from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from typing import TYPE_CHECKING
 
-from kvmha.actions.status.status_page import render_page
+from kvmha.cluster.description.host_network import EXPORTER_PORT
 from kvmha.errors import UserError
+from kvmha.features.metrics.pages import METRICS, STATUS
 from kvmha.features.metrics.samples import CONTENT_TYPE
-from kvmha.features.metrics.shared_answer import SharedAnswer
-from kvmha.host import CommandError
 from kvmha.nodes import find_own_section
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
@@ -22,26 +21,24 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
+    from kvmha.features.metrics.pages import Pages
     from kvmha.host import Host
 
-PORT = 9664
-"""That of ClusterLabs' ha_cluster_exporter, whose metrics are served here too."""
-
 TEXT = "text/plain; charset=utf-8"
+
+PATHS = {"/": (STATUS, "text/html; charset=utf-8"), "/metrics": (METRICS, CONTENT_TYPE)}
 
 CLIENT_LIMIT_S = 10.0
 """Seconds that a client may take to ask and to read."""
 
 
-def serve(host: Host, place: str, render_metrics: Callable[[], str], *, on_ready: Callable[[str], object]) -> None:
+def serve(host: Host, place: str, pages: Pages, *, on_ready: Callable[[str], object]) -> None:
     """Serve metrics and status page at ADDRESS:PORT until interrupted; ``on_ready`` gets the URL. Raises UserError."""
     address, port = parse_address(place)
     address = address or management_address(host)
-    metrics = SharedAnswer(host, render_metrics)
-    page = SharedAnswer(host, lambda: render_page(host, metrics_url="/metrics"))
-    with Exporter(address, port, metrics=metrics, page=page) as exporter:
+    with Exporter(address, port, pages) as exporter:
         # The first run takes longest, and clients wait for it.
-        metrics()
+        pages[METRICS]()
         on_ready(f"http://{format_address(address, port)}/metrics")
         exporter.serve_forever()
 
@@ -65,12 +62,12 @@ def parse_address(text: str) -> tuple[str, int]:
     The address is empty where none is given.
     """
     address = text
-    port = str(PORT)
+    port = str(EXPORTER_PORT)
     if text.startswith("[") or text.count(":") == 1:
         address, colon, given = text.rpartition(":") if not text.endswith("]") else (text, "", "")
         port = given if colon else port
     if not (port.isascii() and port.isdigit() and 0 < int(port) < 65536):
-        raise UserError(f"--serve: invalid port: {port} (expected 1 to 65535, as in 10.0.0.1:{PORT})")
+        raise UserError(f"--serve: invalid port: {port} (expected 1 to 65535, as in 10.0.0.1:{EXPORTER_PORT})")
     return address.strip("[]"), int(port)
 
 
@@ -85,9 +82,9 @@ class Exporter(socketserver.ThreadingTCPServer):
     allow_reuse_address = True
     daemon_threads = True
 
-    def __init__(self, address: str, port: int, *, metrics: Callable[[], str], page: Callable[[], str]) -> None:
+    def __init__(self, address: str, port: int, pages: Pages) -> None:
         """Listen. Raises UserError where that is not possible."""
-        self.pages = {"/": (page, "text/html; charset=utf-8"), "/metrics": (metrics, CONTENT_TYPE)}
+        self.pages = pages
         self.address_family = socket.AF_INET6 if ":" in address else socket.AF_INET
         try:
             super().__init__((address, port), _Handler)
@@ -115,23 +112,12 @@ class _Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         """Answer with a page, or with the reason why there is none."""
         path = self.path.partition("?")[0]
-        make, content_type = self.server.pages.get(path, (None, TEXT))
-        if make is None:
-            self._answer(404, f"no such page: {path} (pages: {', '.join(self.server.pages)})\n", content_type)
+        if path not in PATHS:
+            self._answer(404, f"no such page: {path} (pages: {', '.join(PATHS)})\n", TEXT)
             return
-        code = 200
-        try:
-            text = make()
-        except (CommandError, UserError) as error:
-            code = 503
-            text = f"{error}\n"
-            content_type = TEXT
-        except Exception as error:  # a mistake of ours: an empty answer would tell nobody
-            print(f"kvmha: metrics: {path}: {type(error).__name__}: {error}", file=sys.stderr, flush=True)
-            code = 500
-            text = "internal error (journalctl -u kvmha-exporter has the details)\n"
-            content_type = TEXT
-        self._answer(code, text, content_type)
+        name, content_type = PATHS[path]
+        code, text = self.server.pages[name]()
+        self._answer(code, text, content_type if code == HTTPStatus.OK else TEXT)
 
     def _answer(self, code: int, text: str, content_type: str) -> None:
         body = text.encode()

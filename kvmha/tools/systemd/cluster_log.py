@@ -81,7 +81,7 @@ DAEMONS = (
 )
 """By which names the daemons of a cluster node write to the journal, and the commands of kvmha."""
 
-UNITS = ("corosync", "pacemaker", "sbd", "libvirtd", "virtqemud", "kvmha-exporter")
+UNITS = ("corosync", "pacemaker", "sbd", "libvirtd", "virtqemud", "kvmha-exporter", "kvmha-collector")
 """Services of which systemd's own words count: that one has started, or was killed."""
 
 MAX_LINES = 20_000

@@ -105,7 +105,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: c, instance: a, collector: protection}
             exp_annotations:
-              summary: "a: no values of protection, and other alerts need them (run systemctl status kvmha-exporter there)"
+              summary: "a: no values of protection, and other alerts need them (run systemctl status kvmha-collector there)"
 
   # A textfile that cron no longer writes on a, and does on b; times are seconds since the test began.
   - interval: 1m

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import configparser
+import contextlib
+import functools
+import tempfile
 import threading
 import urllib.error
 import urllib.request
@@ -9,28 +13,48 @@ import urllib.request
 import pytest
 
 from kvmha.errors import UserError
+from kvmha.features.metrics import collector_sockets
+from kvmha.features.metrics.pages import METRICS, STATUS, answer
 from kvmha.features.metrics.server import Exporter, management_address, parse_address
+from kvmha.host import Host
 from kvmha.tools.corosync import corosync_conf
 from tests.fakes import FakeHost
 
 
-@pytest.fixture
-def exporter():
-    def fail():
-        raise UserError("cannot reach the cluster")
-
-    with Exporter("127.0.0.1", 0, metrics=lambda: "up 1\n", page=fail) as server:
-        thread = threading.Thread(target=server.serve_forever)
+@contextlib.contextmanager
+def running(server):
+    with server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
         yield server
         server.shutdown()
         thread.join()
 
 
+@pytest.fixture
+def makers():
+    def fail():
+        raise UserError("cannot reach the cluster")
+
+    return {METRICS: lambda: "up 1\n", STATUS: fail}
+
+
+@pytest.fixture(params=["alone", "with a collector"])
+def exporter(request, makers):
+    pages = {name: functools.partial(answer, name, lambda name=name: makers[name]()) for name in makers}
+    with contextlib.ExitStack() as stack:
+        if request.param == "with a collector":
+            folder = stack.enter_context(tempfile.TemporaryDirectory())
+            for name in pages:
+                stack.enter_context(running(collector_sockets.PageSocket(Host(), folder, name, pages)))
+            pages = collector_sockets.connect(folder)
+        yield stack.enter_context(running(Exporter("127.0.0.1", 0, pages)))
+
+
 def fetch(exporter, path):
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{exporter.server_address[1]}{path}", timeout=20) as answer:
-            return answer.status, answer.headers["Content-Type"], answer.read().decode()
+        with urllib.request.urlopen(f"http://127.0.0.1:{exporter.server_address[1]}{path}", timeout=20) as got:
+            return got.status, got.headers["Content-Type"], got.read().decode()
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.headers["Content-Type"], error.read().decode()
@@ -45,19 +69,34 @@ def test_a_page_that_cannot_be_made_says_why(exporter):
     assert fetch(exporter, "/")[::2] == (503, "cannot reach the cluster\n")
 
 
-def test_a_mistake_of_ours_is_answered_and_logged(exporter, capsys):
+def test_a_mistake_of_ours_is_answered_and_logged(exporter, makers, capsys):
     def fail():
         raise KeyError("web1")
 
-    exporter.pages["/"] = (fail, "text/html")
-    assert fetch(exporter, "/")[::2] == (500, "internal error (journalctl -u kvmha-exporter has the details)\n")
-    assert capsys.readouterr().err == "kvmha: metrics: /: KeyError: 'web1'\n"
+    makers[STATUS] = fail
+    assert fetch(exporter, "/")[::2] == (500, "internal error (journalctl -u kvmha-collector has the details)\n")
+    assert capsys.readouterr().err == "kvmha: metrics: status: KeyError: 'web1'\n"
+
+
+def test_a_collector_that_is_down_is_named(tmp_path):
+    with running(Exporter("127.0.0.1", 0, collector_sockets.connect(str(tmp_path)))) as exporter:
+        code, _, text = fetch(exporter, "/metrics")
+    assert (code, "systemctl status kvmha-collector" in text) == (503, True)
+
+
+def test_the_process_at_the_port_has_no_group_and_no_capability(checkout):
+    unit = configparser.ConfigParser(strict=False, interpolation=None)
+    unit.read(checkout / "packaging/systemd/kvmha-exporter.service")
+    service = unit["Service"]
+    assert (service["DynamicUser"], service["CapabilityBoundingSet"]) == ("yes", "")
+    assert not any(name in service for name in ("Group", "SupplementaryGroups", "AmbientCapabilities"))
+    assert "--collector" in service["ExecStart"]
 
 
 def test_a_port_in_use_is_named_with_what_to_do(exporter):
     port = exporter.server_address[1]
     with pytest.raises(UserError) as refused:
-        Exporter("127.0.0.1", port, metrics=str, page=str)
+        Exporter("127.0.0.1", port, {})
     assert str(refused.value) == (
         f"127.0.0.1:{port}: port already in use (stop the other exporter, or choose another port: --serve "
         f"127.0.0.1:{port + 1})"
