@@ -806,6 +806,46 @@ heal-keeps-one-side:
   tests:
     - unit/policy/test_split_brain.py::test_what_may_not_be_given_up
 
+secret-all-nodes-ready:
+  harm: a node with an earlier version cannot connect its replicas again
+  file: features/reconcile/drbd_secret.py
+  text: 'all(states.get(node) == ready for node in nodes)'
+  instead: 'True'
+  tests:
+    - sim/test_drbd_secret.py::test_nothing_changes_while_a_node_has_an_earlier_version
+
+secret-outside-peers:
+  harm: a replica outside of the cluster cannot connect again
+  file: tools/drbd/shared_secret.py
+  text: 'return all(any(is_same_node(name, node) for node in nodes) for name in peers)'
+  instead: 'return True'
+  tests:
+    - sim/test_drbd_secret.py::test_what_kvmha_has_not_set_up_is_left_alone
+
+secret-not-in-migration:
+  harm: the secret takes back the permission for two primaries that the peer has just given
+  file: features/reconcile/drbd_secret.py
+  text: 'if dual_primary.is_marked(host, name):'
+  instead: 'if False:'
+  tests:
+    - sim/test_drbd_secret.py::test_a_replica_in_a_migration_gets_it_afterwards
+
+secret-for-new-host:
+  harm: a new host with an earlier version never gets its replicas
+  file: features/apply/node_join.py
+  text: '            self._copy_drbd_secret()'
+  instead: '            pass'
+  tests:
+    - sim/test_drbd_secret.py::test_a_new_host_has_it_before_it_joins
+
+secret-in-no-message:
+  harm: an exit reason shows the secret of DRBD to all who read the status
+  file: host.py
+  text: 'if _DRBD_SECRET in done.err:'
+  instead: 'if False:'
+  tests:
+    - unit/tools/drbd/test_shared_secret.py::test_a_step_of_drbdadm_that_fails_does_not_show_it
+
 heal-not-promoted:
   harm: drbd heal discards the data under a running guest
   file: actions/replication/heal.py
