@@ -68,7 +68,7 @@ TESTS = {
     "lab/modular_libvirt lab/zoo lab/drbd/stock_*",
     "kvmha/storage/": "contract/stalled_ceph lab/health lab/start_checks */thin_disks",
     "kvmha/tools/": "zoo/* lab/contract_in_node lab/debian_13",
-    "kvmha/tools/drbd/": "lab/drbd/agent lab/drbd/commands",
+    "kvmha/tools/drbd/": "lab/drbd/agent lab/drbd/commands lab/drbd/secret",
     "kvmha/tools/network/": "contract/vlan_bridges contract/guest_ports zoo/* lab/contract_in_node lab/debian_13",
     "kvmha/tools/restic/": "backups/* unit/features/backup/store",
     "kvmha/trace/": "contract/trouble_tools sim/debug",
