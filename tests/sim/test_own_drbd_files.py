@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.sim import week
 from tests.sim.described import unchanged
+from tests.sim.tools import timers
 from tests.sim.verbs.cluster import DESCRIPTION
 
 SETUP = f"cluster setup {DESCRIPTION}"
@@ -13,9 +14,8 @@ BY_HAND = "common { net { protocol C; } }\n"
 
 RESOURCE = """\
 resource own {
-    device /dev/drbd77; disk /dev/sdz; meta-disk internal;
-    on n1 { address 10.0.0.1:7777; }
-    on n2 { address 10.0.0.2:7777; }
+    on n1 { address ipv4 10.0.0.1:7777; device /dev/drbd77; disk /dev/sdz; meta-disk internal; }
+    on n2 { address ipv4 10.0.0.2:7777; device /dev/drbd77; disk /dev/sdz; meta-disk internal; }
 }
 """
 
@@ -33,5 +33,7 @@ def test_the_common_file_of_own_resources_is_replaced_only_with_override_and_the
         assert "--override" in refusal
     assert files.read(COMMON).decode() == BY_HAND
     world.kvmha("n1", f"{SETUP} --override", rc=0)
+    # The watch puts DRBD's secret back.
+    timers.wait_for_watch(world)
     assert files.read(COMMON) == rendered
     world.kvmha("n1", SETUP, rc=0)
