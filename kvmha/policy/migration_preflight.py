@@ -139,7 +139,7 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
         message = with_remedy(
             f"{guest.name} is {guest.state} of its disk: libvirt does not migrate it, and it cannot shut down",
             "free some space or repair the storage first",
-            advise(f"kvmha guest stop {guest.name}", "cuts its power"),
+            advise(f"kvmha guest stop {guest.name} --force", "cuts its power"),
         )
         reasons.append(_make_refusal("io-error", message))
     elif guest.state not in ("running", "blocked"):

@@ -120,6 +120,22 @@ service-run-of-failures:
   tests:
     - sim/test_needless_restarts.py::test_a_guest_whose_server_restarts_keeps_its_qemu
 
+service-has-answered:
+  harm: a mistyped probe restarts a healthy guest
+  file: resources/virtual_domain/service_check.py
+  text: 'if recorded != self._digest:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_service_check.py::test_a_probe_that_has_never_answered_restarts_nothing
+
+service-ordered-shutdown:
+  harm: the service check cuts the power of a guest for whose shutdown a command waits
+  file: resources/virtual_domain/deep_monitor.py
+  text: 'return is_marked or site_departure.is_under_way(agent)'
+  instead: 'return site_departure.is_under_way(agent)'
+  tests:
+    - sim/test_ordered_shutdowns.py::test_the_service_check_does_not_restart_a_guest_for_which_a_command_waits
+
 service-confirmed:
   harm: two short outages that meet two monitors restart a guest
   file: resources/virtual_domain/service_check.py
@@ -1334,6 +1350,54 @@ forget-looks-afterwards:
   instead: 'if False):'
   tests:
     - unit/tools/test_restic.py::test_what_was_removed_is_looked_for_afterwards
+
+stop-asks-first:
+  harm: a person's stop cuts the power of a guest that is still shutting down
+  file: actions/guest_data/guest_shutdown.py
+  text: 'self._ask(say)'
+  instead: 'pass'
+  tests:
+    - sim/test_ordered_shutdowns.py::test_a_guest_gets_more_time_than_the_clusters_own_stop_has
+
+stop-paused:
+  harm: a person's stop cuts the power of a paused guest
+  file: actions/guest_data/guest_shutdown.py
+  text: 'if state is not None and self._is_held_up(state):'
+  instead: 'if False:'
+  tests:
+    - sim/test_ordered_shutdowns.py::test_a_paused_guest_is_refused_as_it_would_only_lose_its_power
+
+stop-left-paused:
+  harm: a guest stays down because a command has died after its shutdown
+  file: features/reconcile/dead_shutdowns.py
+  text: 'for guest in marked:'
+  instead: 'for guest in ():'
+  tests:
+    - sim/test_ordered_shutdowns.py::test_a_guest_boots_again_if_the_command_dies_between_its_shutdown_and_the_stop
+
+drain-gives-up:
+  harm: the standby of a drain cuts the power of a guest that has not shut down
+  file: features/migration/drain.py
+  text: 'if not self._has_given_up:'
+  instead: 'if True:'
+  tests:
+    - sim/test_ordered_shutdowns.py::test_a_drain_with_override_waits_for_a_guest_that_no_node_can_take
+
+stop-in-full-pool:
+  harm: a stop hangs in a full thin pool, and its node is fenced
+  file: actions/pools/waiting_writes.py
+  text: 'if space.is_full:'
+  instead: 'if False:'
+  tests:
+    - sim/test_ordered_shutdowns.py::test_no_stop_begins_in_a_full_pool
+
+remove-asks:
+  harm: a mistyped name takes a running guest down
+  file: features/guests/remove.py
+  text: 'if node and not target_role.is_stopped(live.records, resource):'
+  instead: 'if False:'
+  tests:
+    - sim/test_ordered_shutdowns.py::test_a_guest_that_runs_is_removed_only_with_its_name
 
 remove-still-running:
   harm: the cluster forgets a guest that still runs

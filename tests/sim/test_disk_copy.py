@@ -163,7 +163,7 @@ def test_nothing_is_reverted_if_the_cluster_no_longer_holds_the_guest():
 
 
 def test_a_guest_that_does_not_stop_is_not_copied():
-    world = local_disk()
+    world = stoppable()
     with held(world, COPY, "cibadmin --patch") as copy:
         unmanage(world, "old1")
     assert (copy.done.rc, "old1: the cluster has not stopped it" in copy.done.err) == (1, True), copy.done.err

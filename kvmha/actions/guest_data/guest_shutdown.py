@@ -210,7 +210,9 @@ class GuestShutdown:
 
     def _mark(self, step: str) -> None:
         running_command.note_change()
-        self._libvirt.mark_shutdown(self._identity, step=step)
+        # libvirt cannot store it in a full /run, which must not keep a guest from its shutdown.
+        with contextlib.suppress(LibvirtError):
+            self._libvirt.mark_shutdown(self._identity, step=step)
 
     def _halt(self) -> None:
         """Pause the guest, which its agent then ends at once. If that fails, the agent waits for its usual time."""
