@@ -125,7 +125,7 @@ def test_the_disk_that_the_import_names_is_booted(node, case):  # noqa: F811
         assert f"{name}: boots from: {disk}, now {told['boot']['target']} (" in done.err
         assert boot(node, name) == disk
     finally:
-        node.kvmha(("guest", "remove", name, "--confirm", name))
+        node.kvmha(("guest", "remove", name, "--force", "--confirm", name))
 
 
 @slow
@@ -140,4 +140,4 @@ def test_a_guest_that_virt_v2v_turns_down_boots_as_it_is(node, monkeypatch):  # 
         assert (done.rc, "not converted after all" in done.out) == (0, True), done.out + done.err
         assert boot(node, "unknown") == "scsi0:0"
     finally:
-        node.kvmha(("guest", "remove", "unknown", "--confirm", "unknown"))
+        node.kvmha(("guest", "remove", "unknown", "--force", "--confirm", "unknown"))

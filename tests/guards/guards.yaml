@@ -1354,7 +1354,7 @@ forget-looks-afterwards:
 stop-asks-first:
   harm: a person's stop cuts the power of a guest that is still shutting down
   file: actions/guest_data/guest_shutdown.py
-  text: 'self._ask(say)'
+  text: 'self._request_shutdown(say)'
   instead: 'pass'
   tests:
     - sim/test_ordered_shutdowns.py::test_a_guest_gets_more_time_than_the_clusters_own_stop_has
@@ -2870,7 +2870,7 @@ waiting-without-texts:
 installation-not-ended-by-a-stop:
   harm: guest create takes a colleague's stop for the end of an installation, and starts the guest again
   file: features/guests/installation.py
-  text: 'if ending and not _is_being_stopped(host, name):'
+  text: 'if ending and not _is_being_stopped(host, name, node):'
   instead: 'if ending:'
   tests:
     - sim/test_images.py::test_a_colleagues_restart_and_stop_are_not_the_end_of_an_installation

@@ -157,7 +157,9 @@ def two_sites(cluster, line, folder):
         (folder / "guest.xml").write_text(small_guests.definition(GUEST, f"{SHARED}/{image.name}"))
         block = f'<cluster_property_set id="{absences.BLOCK}"/>'
         stack.callback(cluster.run, "n1", "cibadmin", "--delete", "--xml-text", block, ok=None)
-        stack.callback(cluster.run, "n1", "kvmha", "guest", "remove", GUEST, "--confirm", GUEST, ok=None, timeout=200)
+        stack.callback(
+            cluster.run, "n1", "kvmha", "guest", "remove", GUEST, "--force", "--confirm", GUEST, ok=None, timeout=200
+        )
         stack.callback(line.heal)
         sites.at_home("guest", "add", f"{SHARED}/guest.xml")
         sites.at_home("backup", "run", GUEST)

@@ -62,7 +62,7 @@ def kvmha(cluster, node, *words, code=0):
 def remove_guests(cluster, *names):
     """Remove those of these guests that the cluster has."""
     for name in sorted(cluster.guest_nodes().keys() & set(names)):
-        kvmha(cluster, "n1", "guest", "remove", name, "--confirm", name)
+        kvmha(cluster, "n1", "guest", "remove", name, "--force", "--confirm", name)
 
 
 def read_disks(cluster):

@@ -36,7 +36,7 @@ def node(cluster):
     cluster.run(node, "ip", "link", "add", "br9", "type", "bridge", ok=None)
     yield node
     # Such a guest does not hear its power button, so its removal takes as long as a stop may.
-    cluster.run(node, "kvmha", "guest", "remove", "new1", "--confirm", "new1", timeout=300, ok=None)
+    cluster.run(node, "kvmha", "guest", "remove", "new1", "--force", "--confirm", "new1", timeout=300, ok=None)
     cluster.run(node, "rm", "-rf", "/srv/new")
     cluster.run(node, "ip", "link", "delete", "br9", ok=None)
 
@@ -85,7 +85,7 @@ def test_a_guest_is_installed_from_an_image(cluster, node):
         kvmha(cluster, other, "image", "remove", "small.iso")
         assert [cluster.run(each, "test", "-e", image["path"], ok=None).rc for each in (node, other)] == [1, 1]
     finally:
-        cluster.run(node, "kvmha", "guest", "remove", "new1", "--confirm", "new1", timeout=300, ok=None)
+        cluster.run(node, "kvmha", "guest", "remove", "new1", "--force", "--confirm", "new1", timeout=300, ok=None)
         cluster.run(node, "kvmha", "image", "remove", "small.iso", ok=None)
 
 
@@ -167,7 +167,7 @@ def test_a_guest_gets_the_firmware_that_was_asked_for(cluster, node, fields, loa
     assert (loader in running, "<tpm" in running) == (True, has_tpm)
     assert "discard='unmap'" in running
     cluster.wait("its state is copied", lambda: "kvmha-firmware-new1" in cluster.run(node, "cibadmin", "--query").out)
-    cluster.run(node, "kvmha", "guest", "remove", "new1", "--confirm", "new1", timeout=300)
+    cluster.run(node, "kvmha", "guest", "remove", "new1", "--force", "--confirm", "new1", timeout=300)
     assert "kvmha-firmware-new1" not in cluster.run(node, "cibadmin", "--query").out
 
 

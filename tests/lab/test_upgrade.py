@@ -85,7 +85,9 @@ def test_a_node_works_with_one_of_another_version(two_versions, node, other):
         assert list(pids(cluster, NEW)) == [target]
     kvmha(f"drain {other}")
     kvmha(f"undrain {other}")
-    kvmha(f"guest remove {NEW} --confirm {NEW}")
+    # The earlier release knows no --confirm.
+    kvmha(f"guest stop {NEW}")
+    kvmha(f"guest remove {NEW}")
     assert cluster.is_well()
     for line, done in answers.items():
         assert (line, done.rc in (0, 1), [word for word in SILENCE if word in done.out + done.err]) == (line, True, [])

@@ -162,7 +162,7 @@ def test_a_created_guest_on_a_device(pair):
             arguments = pair.take_through("kvm1")
             assert ('"driver":"host_device"' in arguments, '"aio":"native"' in arguments) == (True, False)
         finally:
-            pair.kvmha("guest", "remove", "kvm1", "--confirm", "kvm1")
+            pair.kvmha("guest", "remove", "kvm1", "--force", "--confirm", "kvm1")
 
 
 @pytest.mark.slow(rare="tests/disks moves disks without native I/O")

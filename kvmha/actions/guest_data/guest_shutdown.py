@@ -119,7 +119,7 @@ class GuestShutdown:
                 elif own_stop:
                     say(f"{self._name}: {own_stop}")
                 else:
-                    self._ask(say)
+                    self._request_shutdown(say)
             yield
         finally:
             # Where that fails, kvmha cluster watch does it.
@@ -223,7 +223,7 @@ class GuestShutdown:
                 self._mark(kept_shutdown.ASKED)
                 self._libvirt.suspend(self._identity)
 
-    def _ask(self, say: Say) -> None:
+    def _request_shutdown(self, say: Say) -> None:
         self.refuse_paused()
         libvirt = self._libvirt
         state = self._query_state()

@@ -12,11 +12,11 @@ import sys
 from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.host import ending_with_us
+from kvmha.policy.guest import NO_ROOM_MARK, SHUTDOWN_MARK
 from kvmha.tools.libvirt import CALL_LIMIT, LibvirtError
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.connection import binding, with_detour
 from kvmha.tools.libvirt.traced_binding import qemu_binding
-from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -46,7 +46,7 @@ ASKED: Final = "asked"
 
 def is_shutdown_pause(xml: str) -> bool:
     """Tell by its running definition whether a guest that was paused on request is so for its shutdown."""
-    return bool(qemu_process.parse_shutdown_mark(xml)) and not qemu_process.parse_no_room_mark(xml)
+    return f"<{SHUTDOWN_MARK} " in xml and f"<{NO_ROOM_MARK} " not in xml
 
 
 class KeptShutdown(GuestBackup):

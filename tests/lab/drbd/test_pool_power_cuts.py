@@ -300,7 +300,7 @@ def test_create(till):
     assert till.run_with_cuts(*words) >= 5
     assert till.pair.settled()["new1"]
     assert sums(till.pair, "new1-vda", 1) == hashlib.sha256(HALT.ljust(MIB, b"\0")).hexdigest()
-    till.kvmha("guest", "remove", "new1", "--confirm", "new1")
+    till.kvmha("guest", "remove", "new1", "--force", "--confirm", "new1")
     prune(till.pair)
     till.check_end(*till.first_targets)
 

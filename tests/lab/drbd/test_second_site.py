@@ -91,7 +91,7 @@ def switch_and_return(sites):
 
 def stand_by(sites):
     """The machine's last backup of the guest is the newest that its repository has."""
-    sites.kvmha("guest", "remove", GUEST, "--confirm", GUEST)
+    sites.kvmha("guest", "remove", GUEST, "--force", "--confirm", GUEST)
     sites.cluster.run("n1", "rm", "-rf", REPOSITORY)
     sites.cluster.run("n1", "cibadmin", "--delete", "--xml-text", '<cluster_property_set id="kvmha-absences"/>')
     sites.cluster.run("n1", "cibadmin", "--delete", "--xml-text", '<cluster_property_set id="kvmha-backups"/>')
@@ -118,7 +118,7 @@ def test_a_guest_on_drbd_leaves_and_returns_and_a_replica_on_drbd_is_started(uml
         set_up(sites)
         switch_and_return(sites)
         stand_by(sites)
-        sites.kvmha("guest", "remove", GUEST, "--confirm", GUEST)
+        sites.kvmha("guest", "remove", GUEST, "--force", "--confirm", GUEST)
         pair.run("n1", "cibadmin", "--delete", "--xml-text", '<cluster_property_set id="kvmha-site"/>')
         age_unused_disks(pair)
         sites.kvmha("pool", "prune")

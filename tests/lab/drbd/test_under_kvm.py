@@ -108,7 +108,7 @@ def test_a_new_linux_under_kvm_migrates_is_backed_up_and_survives_a_power_cut(pr
     pair.back("n2")
     pair.wait("the pair is well again", pair.is_well)
     assert pair.settled()[NAME] == ("n1",)
-    kvmha(pair, "n1", "guest", "remove", NAME, "--confirm", NAME)
+    kvmha(pair, "n1", "guest", "remove", NAME, "--force", "--confirm", NAME)
 
 
 def wait_for_answer(pair):
