@@ -1,11 +1,5 @@
 """High availability for KVM guests on two- and three-node Pacemaker clusters."""
 
-import sys
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from importlib.machinery import ModuleSpec
-
 __version__ = "0.4.0"
 
 # Names of things outside that agents, decisions and drills share. Every process has loaded this module already, so
@@ -34,18 +28,3 @@ SPLIT_BRAIN_MARKS = "/var/lib/kvmha/drbd-split-brain"
 
 COPY_MARK = "secret,id=kvmha-copy,data=-"
 """An object without effect in the arguments of qemu-img or qemu-nbd: it is kvmha's work, and can be repeated."""
-
-
-class _OldNameFinder:
-    """The last of Python's finders: it is asked only for a module that does not exist."""
-
-    @staticmethod
-    def find_spec(name: str, _path: object, _target: object = None, /) -> "ModuleSpec | None":
-        if not name.startswith("kvmha.") or name == "kvmha.moved_modules":
-            return None
-        from kvmha.moved_modules import find_old_spec
-
-        return find_old_spec(name)
-
-
-sys.meta_path.append(_OldNameFinder)

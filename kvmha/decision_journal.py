@@ -12,6 +12,7 @@ from kvmha import system_log
 from kvmha.errors import UserError
 from kvmha.nodes import own_name
 from kvmha.policy import decisions
+from kvmha.policy.decision_migration import migrate_object
 from kvmha.policy.decisions import Decision, UnreadableDecision, encode_value
 from kvmha.remedy import about, advise
 
@@ -59,6 +60,11 @@ def record(
     decision_kind = decisions.find_kind(kind)
     if decision_kind is None:
         raise ValueError(f"no such kind of decision: {kind}")
+    try:
+        encoded = encode_value({"alternatives": alternatives, "answer": answer, "inputs": dict(inputs)})
+    except TypeError as error:
+        log_warning(f"decision not written, {error}: {kind} {subject}: {summary}", event="decision", guests=guests)
+        return ""
     at = host.wall_clock()
     values = {
         "at": at,
@@ -70,9 +76,7 @@ def record(
         "said": summary,
         "rules": list(decision_kind.rules),
         "overridden": overridden,
-        "alternatives": encode_value(list(alternatives)),
-        "answer": encode_value(answer),
-        "inputs": encode_value(dict(inputs)),
+        **encoded,
     }
     text = json.dumps(values)
     if len(text) > MAX_ENTRY_BYTES:
@@ -151,7 +155,7 @@ def read_entry(host: Host, name: str) -> Decision:
 def _read_file(host: Host, entry_id: str) -> Decision:
     path = f"{FOLDER}/{entry_id}{SUFFIX}"
     try:
-        values = json.loads(host.read_bytes(path, MAX_LARGE_BYTES))
+        values = json.loads(host.read_bytes(path, MAX_LARGE_BYTES), object_hook=migrate_object)
         if not isinstance(values, dict):
             raise UnreadableDecision("not a decision")
         return decisions.parse_decision(values)

@@ -41,11 +41,6 @@ REREAD_S = 30 * DAY_S
 """After so long a stopped guest is backed up again: another program may have written to its disks."""
 
 
-def parse_duration(text: str) -> int:
-    """Return the seconds of a time with its unit, such as 30m, 24h or 7d. Raises ValueError."""
-    return units.parse_duration(text)
-
-
 class GuestBackupSettings(Record):
     """How one guest is backed up."""
 

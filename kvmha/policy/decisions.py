@@ -1,7 +1,7 @@
 """Decisions that are recorded in the journal, and can be repeated from it.
 
 Invariant: what is written holds every input, whole; replay gives those very inputs to the function that decides today,
-and compares its answer with the one that was given. Nothing is read but values of kvmha.policy: a journal that
+and compares its answer with the one that was given. Nothing is read but records that have a tag: a journal that
 somebody else wrote runs no code of his.
 
 A kind of decision is a row of KINDS. Its inputs are the function's arguments by name, its answer is what that returns.
@@ -12,6 +12,7 @@ from __future__ import annotations
 import importlib
 import re
 
+from kvmha.policy.decision_tags import PLACES, TAGS
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
     from typing import Any
 
-# The keys of a record as it is written: its module and name, and its fields.
+# The keys of a record as it is written: its tag, and its fields.
 RECORD = "record"
 FIELDS = "fields"
 
@@ -231,11 +232,13 @@ def find_kind(name: str) -> DecisionKind | None:
 
 
 def encode_value(value: Any) -> Any:
-    """Return a value as JSON can hold it, whole: every field of every record, those at their defaults too."""
+    """Return a value as JSON can hold it, whole: those fields too that are at their defaults. Raises TypeError."""
     if isinstance(value, Record):
-        kind = type(value)
+        place = f"{type(value).__module__}:{type(value).__name__}"
+        if place not in TAGS:
+            raise TypeError(f"{place} has no tag")
         fields = {name: encode_value(getattr(value, name)) for name in value._fields}
-        return {RECORD: f"{kind.__module__}:{kind.__name__}", FIELDS: fields}
+        return {RECORD: TAGS[place], FIELDS: fields}
     if isinstance(value, (list, tuple)):
         return [encode_value(inner) for inner in value]
     if isinstance(value, (set, frozenset)):
@@ -264,16 +267,11 @@ def decode_value(value: Any) -> Any:
         raise UnreadableDecision(str(error)) from None
 
 
-def _find_record(name: Any) -> type[Record]:
-    module, _, kind = str(name).partition(":")
-    if not module.startswith("kvmha.policy."):
-        raise UnreadableDecision(f"{name}: not a type that decisions use")
-    try:
-        record_type = getattr(importlib.import_module(module), kind)
-    except (ImportError, AttributeError):
-        raise UnreadableDecision(f"no such type in this version: {name}") from None
-    if not (isinstance(record_type, type) and issubclass(record_type, Record)):
-        raise UnreadableDecision(f"{name}: not a type that decisions use")
+def _find_record(tag: Any) -> type[Record]:
+    if str(tag) not in PLACES:
+        raise UnreadableDecision(f"no such type in this version: {tag}")
+    module, _, name = PLACES[tag].partition(":")
+    record_type: type[Record] = getattr(importlib.import_module(f"kvmha.policy.{module}"), name)
     return record_type
 
 
@@ -294,7 +292,6 @@ def repeat_decision(entry: Decision) -> Replay:
 def _differences(place: str, was: Any, is_now: Any) -> Iterator[str]:
     """Yield where two answers as written differ."""
     if isinstance(was, dict) and isinstance(is_now, dict):
-        # The names of modules may change; the fields are what counts.
         if set(was) == {RECORD, FIELDS} == set(is_now) and isinstance(was[FIELDS], dict):
             was = was[FIELDS]
             is_now = is_now[FIELDS]

@@ -17,7 +17,6 @@ from kvmha.record import Record
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from kvmha.policy.cluster_snapshot import Node, NodeFenceDevice
 
 RACE_MARGIN_S = 1.0
 """Two fencings that are nearer to each other than this may both go through: about as long as one call takes."""
@@ -214,11 +213,6 @@ def node_priority(snapshot: ClusterSnapshot, node: str) -> int:
         resource.priority + (1 if resource.priority and node in resource.promoted else 0)
         for resource in snapshot.on(node)
     )
-
-
-def first_level(node: Node) -> tuple[NodeFenceDevice, ...]:
-    """Return the devices that are tried first for a node, in their turn."""
-    return next((level.devices for level in fencing_levels.group_levels(node.fencing)), ())
 
 
 def _predict_fencing(

@@ -11,7 +11,6 @@ from kvmha.record import Record
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
-    from typing import Any
 
 MULTIPATH = "multipath"
 ISCSI = "iscsi"
@@ -205,29 +204,6 @@ class HostFacts(Record):
     bridges: tuple[GuestBridge, ...] | None = None
     mislabelled: tuple[str, ...] | None = None
     """The files whose labels make an enforcing SELinux hinder DRBD's handlers, each as ``PATH is TYPE``."""
-
-
-INNER_KINDS: Mapping[str, type[Record]] = {
-    "disks": GuestDisk,
-    "layers": StorageLayer,
-    "guest_memory": GuestMemory,
-    "huge_pages": HugePagePool,
-    "paths": PeerPath,
-    "bonds": Bond,
-    "stalls": Stall,
-    "write_latency": WriteLatency,
-    "replica_disks": ReplicaDisk,
-    "bridges": GuestBridge,
-}
-"""The fields that are lists of records, for users of the library."""
-
-
-def parse_host_facts(values: Mapping[str, Any]) -> HostFacts:
-    """Return the facts that ``record.plain`` has made of HostFacts. Raises WrongJson, a ValueError."""
-    # Agents load these records, and never the decoder.
-    from kvmha.stored_json import from_plain
-
-    return from_plain(HostFacts, values)
 
 
 def nfs_soft_wait_s(timeo: int, retrans: int) -> float:

@@ -112,7 +112,7 @@ def choose_name(guest: str, target: str, taken: Collection[str]) -> str:
     return next(name for name in names if name not in taken)
 
 
-def choose_minor(taken: Collection[int], highest_deleted: int = 0) -> int:
+def choose_minor(taken: Collection[int], highest_deleted: int) -> int:
     """Return the number of a new DRBD device. None is given twice: old definitions name the devices of their time."""
     return next(minor for minor in itertools.count(max(FIRST_MINOR, highest_deleted + 1)) if minor not in taken)
 

@@ -85,8 +85,6 @@ SBD_AGENTS = ("fence_sbd", "external/sbd")
 RESET_AGENTS = ("fence_sbd", "fence_watchdog")
 """Fence agents by which a node resets itself. There is nothing that they let a node in to again."""
 
-REMOTE_AGENTS = (*RESET_AGENTS, "external/sbd", "fence_scsi", "fence_mpath")
-"""Fence agents that succeed when nothing near the node answers: they need only a watchdog, or the shared storage."""
 
 POWER_ON_ALERT = "/usr/lib/kvmha/power-on"
 """The alert agent that has the cluster switch a fenced node on (handlers/power-on)."""

@@ -89,16 +89,12 @@ def can_drain(
     node: str,
     ups_by_node: Mapping[str, str],
     states: Mapping[str, UpsState | None],
-    voting: Collection[str] = (),
-    *,
-    usable: Collection[str] = (),
+    voting: Collection[str],
 ) -> bool:
     """Tell whether a node's UPS fails alone: nodes on other ones keep their power, and quorum without it.
 
     ``voting`` are the members, also those in standby or maintenance. A UPS that does not answer counts as failing.
-    ``usable`` is their name in version 0.2.0.
     """
-    voting = voting or usable
     others = {name: states.get(ups) for name, ups in ups_by_node.items() if ups != ups_by_node.get(node, ups)}
     powered = [name for name, state in others.items() if name in voting and state is not None and state.keeps_power]
     return bool(powered) and 2 * len(powered) >= len(ups_by_node)

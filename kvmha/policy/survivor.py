@@ -23,7 +23,6 @@ from kvmha.policy.failover import (
     seconds_until_fenced,
     why_not_fence,
 )
-from kvmha.policy.failover import first_level as first_level
 from kvmha.policy.fencing_levels import predict_usual_course
 from kvmha.record import Record
 

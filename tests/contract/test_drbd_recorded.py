@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import invariants
 from kvmha.policy.dual_primary_rules import why_not_allow, why_not_promote_target
 from kvmha.policy.peer_data import PeerDataAccount, update_knowledge
 from kvmha.policy.promotion import PromotionScores, score_replica
 from kvmha.policy.replica import FAILED, REDUCED, WELL, judge_health
 from kvmha.tools.drbd import parse_events
+from tests import policy_invariants
 from tests.drbd_recordings import RECORDED, VERSIONS, recorded
 
 AWAY = "Connecting Unknown Off DUnknown"
@@ -101,7 +101,7 @@ def test_a_case_is_read_alike_whatever_the_version(version, case):
     assert judge_health(seen, suspended_for=100.0, patience=60.0).level == level
     known = update_knowledge(PeerDataAccount(), seen, life="l", now=1.0)
     given = score_replica(seen, known, PromotionScores(), is_guarded=True)
-    invariants.check_promotion(seen, known, PromotionScores(), given)
+    policy_invariants.check_promotion(seen, known, PromotionScores(), given)
     assert given.value == value
 
 

@@ -80,7 +80,7 @@ def make_extents(folder, raw):
 
 
 def make_backup(folder, raw, name):
-    (folder / commands.CONF_OF_BACKUP).write_text(f"{CONF.replace('2G', '8M')}scsi1: a:vm-101-disk-1,backup=0\n")
+    (folder / "qemu-server.conf").write_text(f"{CONF.replace('2G', '8M')}scsi1: a:vm-101-disk-1,backup=0\n")
     shutil.copy(raw, folder / name)
     return folder
 

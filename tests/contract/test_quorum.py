@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from kvmha.host import Host
-from kvmha.policy import invariants, quorum
+from kvmha.policy import quorum
+from tests import policy_invariants
 
 HOST = Host()
 AT_ONCE = 24
@@ -103,7 +104,7 @@ def predicted(votes, options, parts, *, is_cold=False) -> dict[int, int]:
         quorum.QuorumSettings(voters=voters, **options), [[f"n{n}" for n in part] for part in parts],
         device_alive=False, is_cold=is_cold,
     )  # fmt: skip
-    invariants.check_split(found)
+    policy_invariants.check_split(found)
     return {int(name[1:]): int(verdict.part.is_quorate) for verdict in found.parts for name in verdict.part.members}
 
 

@@ -1,32 +1,62 @@
-"""Decisions that kvmha 0.1.0 wrote into its journal are read and made again by today's code."""
+"""Decisions that earlier releases wrote into their journals are shown and made again by today's commands.
+
+From 0.2.0 on, each release was given the inputs recorded by 0.1.0, and wrote the files with its own code.
+"""
 
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 
-from kvmha.policy import decisions
+from kvmha import decision_journal
+from kvmha.cli import main
+from kvmha.policy import decision_migration, decision_tags, decisions
+from tests.fakes import FakeHost
 
-RECORDED = Path(__file__).parent / "recorded" / "kvmha-0.1.0" / "decisions"
+RECORDED = Path(__file__).parent / "recorded"
+RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
+KINDS = [kind.name for kind in decisions.KINDS]
 
 
-def test_every_kind_is_recorded():
-    assert {path.stem for path in RECORDED.glob("*.json")} == {kind.name for kind in decisions.KINDS}
+def read_recorded(release, kind):
+    return (RECORDED / f"kvmha-{release}" / "decisions" / f"{kind}.json").read_text()
 
 
-@pytest.mark.parametrize("kind", [kind.name for kind in decisions.KINDS])
-def test_a_decision_of_the_first_format_is_made_again(kind):
-    entry = decisions.parse_decision(json.loads((RECORDED / f"{kind}.json").read_text()))
-    assert decisions.repeat_decision(entry).differences == ()
+def with_decision(text):
+    """Return a node whose journal has that decision as "one"."""
+    host = FakeHost()
+    host.write(f"{decision_journal.FOLDER}/one.json", text)
+    return host
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_decision_is_shown_with_tags_and_made_again(release, kind, capsys):
+    host = with_decision(read_recorded(release, kind))
+    assert main.main(["decisions", "one", "--json"], host) == 0
+    shown = capsys.readouterr().out
+    assert json.loads(shown)["version"] == release
+    tags = set(re.findall(r'"record": "(.*)"', shown))
+    assert tags
+    assert tags <= set(decision_tags.PLACES)
+    assert main.main(["replay", "one"], host) == 0, capsys.readouterr()
+
+
+def test_no_tag_of_a_stored_decision_is_gone():
+    assert set(decision_migration.STORED_NAMES) <= set(decision_tags.PLACES)
 
 
 def test_another_wording_is_no_other_decision():
-    entry = json.loads((RECORDED / "start.json").read_text())
-    text = json.dumps(entry["answer"])
-    assert "says its libvirt" in text
-    entry["answer"] = json.loads(text.replace("says its libvirt", "as libvirt says"))
-    assert decisions.repeat_decision(decisions.parse_decision(entry)).differences == ()
-    entry["answer"] = json.loads(text.replace("n1 has 1 MiB", "n1 has 3 MiB"))
-    assert decisions.repeat_decision(decisions.parse_decision(entry)).differences != ()
+    entry = json.loads(read_recorded("0.1.0", "start"))
+    answer = json.dumps(entry["answer"])
+
+    def replay(old, new):
+        assert old in answer
+        text = json.dumps({**entry, "answer": json.loads(answer.replace(old, new))})
+        return main.main(["replay", "one"], with_decision(text))
+
+    assert replay("says its libvirt", "as libvirt says") == 0
+    assert replay("n1 has 1 MiB", "n1 has 3 MiB") == 1

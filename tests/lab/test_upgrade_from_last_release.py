@@ -61,8 +61,7 @@ def assert_upgraded(pair, boots):
     pair.settled()
     assert pair.is_well()
     assert pair.list_failed() == []
-    # What an administrator's script has imported is still there, and no folder of the last release hides it.
-    pair.run("n1", "python3", "-c", "from kvmha.gather import gather_node, cluster")
+    pair.run("n1", "python3", "-c", "from kvmha.policy.placement import n_plus_one")
     pair.run("n1", "kvmha", "migrate", "web2", "n1", timeout=300)
     assert read_boots(pair) == boots
 

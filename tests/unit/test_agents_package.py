@@ -29,8 +29,6 @@ STARTED = re.compile(
 
 IMPORTS_BY_NAME = {
     "decisions.py": "to replay a decision, which no agent does",
-    "moved_modules.py": "for a handler of an earlier release",
-    "old_names.py": "for users of the library",
 }
 
 LOAD_ALL = """\

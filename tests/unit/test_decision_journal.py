@@ -10,11 +10,12 @@ from hypothesis import given, settings
 from kvmha import decision_journal
 from kvmha.cli import main
 from kvmha.errors import UserError
-from kvmha.policy import decisions, failover, placement, start_checks, timing, whatif_answer
+from kvmha.policy import decision_tags, decisions, failover, placement, start_checks, timing, whatif_answer
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, NodeFenceDevice, Resource
-from kvmha.policy.placement import admission
+from kvmha.policy.placement import admission, hosts_and_guests
 from kvmha.policy.scheduler_plan import FENCE, PlannedAction, PlannedChange, PlannedTransition
 from tests.fakes import FakeHost
+from tests.unit.policy.decision_records import find_records
 from tests.unit.policy.placement import clusters
 
 THERE = clusters.cluster({"n1": 8, "n2": 8}, {"a": ("n1", 4), "b": ("n2", 4)})
@@ -77,25 +78,25 @@ def test_another_answer_is_shown_by_its_place(capsys):
         pytest.param({"kind": "weather"}, "no such decision in this version: weather", id="kind"),
         pytest.param({"inputs": {"before": 1, "behind": 2}}, "does not take these inputs", id="arguments"),
         pytest.param(
-            {"inputs": {"before": {"record": "kvmha.policy.placement.hosts_and_guests:Castle", "fields": {}}}},
-            "no such type in this version: kvmha.policy.placement.hosts_and_guests:Castle",
+            {"inputs": {"before": {"record": "castle", "fields": {}}}},
+            "no such type in this version: castle",
             id="record",
         ),
         pytest.param(
             {"inputs": {"before": {"record": "os:system", "fields": {}}}},
-            "os:system: not a type that decisions use",
+            "no such type in this version: os:system",
             id="foreign",
         ),
         pytest.param(
             {"inputs": {"before": {"record": "kvmha.policy.decisions:repeat_decision", "fields": {}}}},
-            "not a type that decisions use",
+            "no such type in this version",
             id="no-record",
         ),
         pytest.param(
             {
                 "inputs": {
                     "before": {
-                        "record": "kvmha.policy.placement.hosts_and_guests:PlacementCluster",
+                        "record": "placement-cluster",
                         "fields": {"hosts": []},
                     }
                 }
@@ -104,14 +105,11 @@ def test_another_answer_is_shown_by_its_place(capsys):
             id="field-missing",
         ),
         pytest.param(
-            {
-                "inputs": {
-                    "before": {"record": "kvmha.policy.placement.hosts_and_guests:PlacementCluster", "fields": []}
-                }
-            },
-            "kvmha.policy.placement.hosts_and_guests:PlacementCluster has no fields",
+            {"inputs": {"before": {"record": "placement-cluster", "fields": []}}},
+            "placement-cluster has no fields",
             id="no-fields",
         ),
+        pytest.param({"inputs": {"before": {"record": [], "fields": {}}}}, "no such type", id="no-tag"),
         pytest.param({"kind": "whatif", "inputs": {"asked": [1], "bandwidth": 0}}, "does not take", id="numbers"),
     ],
 )
@@ -219,6 +217,29 @@ def test_a_journal_that_cannot_be_written_stops_nobody(mocker):
     mocker.patch.object(host, "write", side_effect=OSError(28, "No space left on device"))
     assert admitted(host) == ""
     assert "No space left on device" in logged.call_args.args[1]
+
+
+def test_the_records_that_decisions_can_hold_are_those_with_a_tag():
+    records = find_records(*(kind.decider() for kind in decisions.KINDS), placement.rank_hosts)
+    assert {f"{record.__module__}:{record.__name__}" for record in records} == set(decision_tags.TAGS)
+    assert len(decision_tags.TAGS) == len(decision_tags.PLACES)
+
+
+def test_a_record_without_a_tag_stops_nobody(mocker):
+    host = JournalHost()
+    logged = mocker.patch("kvmha.system_log.write")
+    assert decision_journal.record(host, "start", {}, decisions.Replay(is_same=True), subject="", summary="") == ""
+    assert "decisions:Replay has no tag" in logged.call_args.args[1]
+
+
+def test_a_decision_outlives_the_renaming_of_its_record(monkeypatch):
+    host = JournalHost()
+    name = admitted(host)
+    assert "kvmha.policy" not in host.read(f"{decision_journal.FOLDER}/{name}.json")
+    monkeypatch.setattr(placement, "Renamed", placement.PlacementCluster, raising=False)
+    monkeypatch.delattr(hosts_and_guests, "PlacementCluster")
+    monkeypatch.setitem(decision_tags.PLACES, "placement-cluster", "placement:Renamed")
+    assert decisions.repeat_decision(decision_journal.read_entry(host, name)).is_same
 
 
 def test_the_rules_of_every_kind_are_those_that_exist():

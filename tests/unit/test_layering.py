@@ -35,7 +35,7 @@ FEATURES = {
     "lab",
 }
 FLOORS = (
-    {"record", "interruption", "module_finder", "moved_modules", "running_command", "system_calls", "system_log"},
+    {"record", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
     {"remedy"},
     {"errors", "package_names"},
     {"host", "stored_json", "data_files"},
@@ -209,8 +209,7 @@ def wrong_direction(seen: Import) -> Iterator[str]:
     elif seen.target.partition(".")[0] != "kvmha" or not theirs:
         return
     elif not mine:
-        if seen.early or theirs != "moved_modules":
-            yield seen.refused("the package itself imports nothing")
+        yield seen.refused("the package itself imports nothing")
     elif mine not in MAY_IMPORT:
         yield seen.refused(f"give the room {mine} its place in MAY_IMPORT")
     elif theirs != mine and {mine, theirs} <= FEATURES:

@@ -1,4 +1,4 @@
-"""The examples of docs/library.md run, and print what stands there."""
+"""The library's promise: the examples of docs/library.md run and print what stands there, and its other names exist."""
 
 from __future__ import annotations
 
@@ -6,6 +6,10 @@ import doctest
 import re
 
 import pytest
+
+from kvmha.policy.migration_devices import MigrationReason
+from kvmha.policy.placement import LossPlan
+from kvmha.policy.quorum import QuorumSettings
 
 BLOCK = re.compile(r"^## (.*?)\n.*?```python\n(.*?)```", re.MULTILINE | re.DOTALL)
 
@@ -21,3 +25,9 @@ def test_every_example_runs_as_it_stands(examples):
         example = doctest.DocTestParser().get_doctest(text, {}, title, "docs/library.md", 0)
         printed = []
         assert doctest.DocTestRunner(verbose=False).run(example, out=printed.append).failed == 0, "".join(printed)
+
+
+def test_the_fields_that_only_the_text_names_are_there():
+    assert {"two_node", "wait_for_all", "auto_tie_breaker", "device"} <= set(QuorumSettings._fields)
+    assert "helps" in LossPlan._fields
+    assert "said" in MigrationReason._fields

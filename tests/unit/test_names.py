@@ -27,7 +27,7 @@ def test_names_are_plain(checkout):
 
 
 def test_nothing_outside_of_policy_has_a_private_word_for_a_name(checkout):
-    """The names in policy/ stay, as programs import them."""
+    """In policy/ they are also fields of stored decisions, and names that the library's page shows."""
     names = set()
     for path in sorted({*(checkout / "kvmha").rglob("*.py")} - {*(checkout / "kvmha/policy").rglob("*.py")}):
         own = {path.stem}

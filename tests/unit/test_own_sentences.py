@@ -46,7 +46,6 @@ RELAYED = "nodes/relayed_messages.py"
 OTHER_CUTS = {
     ("features/site/last_changes.py", "line.startswith(f'{self._guest}: {SHUTTING_DOWN}')"): "a line of the other site",
     ("policy/run_state.py", "remark.partition(' ')"): "an exit reason",
-    ("policy/invariants.py", "found.sentence.startswith(found.resource)"): "asserts the form, and takes nothing",
     ("storage/disk_probe.py", "text.rpartition(': ')"): "qemu-io's",
 }
 

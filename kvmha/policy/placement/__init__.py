@@ -16,7 +16,6 @@ from kvmha.policy.placement.hosts_and_guests import (
     PlacementReason,
     Remedy,
     StrandedGuest,
-    format_mib,
 )
 from kvmha.policy.placement.loss_plans import PlacementIndex, list_losses, plan_loss, plan_losses
 from kvmha.policy.placement.node_attributes import describe_unchecked
@@ -48,7 +47,6 @@ __all__ = [
     "find_missing_files",
     "find_remedies",
     "find_shortages",
-    "format_mib",
     "list_losses",
     "n_plus_one",
     "plan_loss",

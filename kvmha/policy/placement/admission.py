@@ -9,6 +9,7 @@ in the same way, and apart: one that no plan covers takes nothing from the prote
 
 from __future__ import annotations
 
+from kvmha.policy.formats import format_mib
 from kvmha.policy.placement.host_fit import location_score, reasons_against
 from kvmha.policy.placement.hosts_and_guests import (
     MEMORY_UNKNOWN,
@@ -16,7 +17,6 @@ from kvmha.policy.placement.hosts_and_guests import (
     PlacementCluster,
     PlacementReason,
     StrandedGuest,
-    format_mib,
 )
 from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan, plan_losses, plan_server_room_losses
 from kvmha.policy.replica import UP_TO_DATE

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy import vlan_bridges
 from kvmha.policy.cluster_snapshot import INFINITY
+from kvmha.policy.formats import format_mib
 from kvmha.policy.placement.hosts_and_guests import (
     MEMORY_UNKNOWN,
     UP_TO_DATE,
@@ -17,7 +18,6 @@ from kvmha.policy.placement.hosts_and_guests import (
     HostCapacity,
     PlacementCluster,
     PlacementReason,
-    format_mib,
 )
 from kvmha.record import Record
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.formats import format_mib as format_mib  # the library has had it here
+from kvmha.policy.formats import format_mib
 from kvmha.record import Record
 
 if TYPE_CHECKING:

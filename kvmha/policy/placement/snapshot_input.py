@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot
 from kvmha.policy.failover import UP_TO_DATE_SCORE
+from kvmha.policy.formats import format_mib
 from kvmha.policy.placement import node_attributes
 from kvmha.policy.placement.host_fit import CPUS, MEMORY, Bins
 from kvmha.policy.placement.hosts_and_guests import (
@@ -13,7 +14,6 @@ from kvmha.policy.placement.hosts_and_guests import (
     GuestDemand,
     HostCapacity,
     PlacementCluster,
-    format_mib,
 )
 from kvmha.policy.server_rooms import list_dispensable
 from kvmha.record import Record

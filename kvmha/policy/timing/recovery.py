@@ -45,10 +45,6 @@ class TimeRange(Record):
             most_s=self.most_s + other.most_s,
         )
 
-    def then(self, least_s: float, most_s: float) -> TimeRange:
-        """Return the same as plus, for programs written for earlier releases, which knew no usual time."""
-        return self.plus(TimeRange(least_s=least_s, usual_s=most_s, most_s=most_s))
-
     def latest(self, other: TimeRange) -> TimeRange:
         """Return the later of two, for each of the three by itself."""
         return TimeRange(

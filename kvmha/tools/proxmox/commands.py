@@ -6,8 +6,6 @@ import re
 
 from kvmha.record import Record
 
-CONF_OF_BACKUP = "qemu-server.conf"
-
 FIND_VOLUME = """\
 path=$(pvesm path "$0") || exit
 case $path in /*) ;; *) printf '%s\\n\\n\\n' "$path"; exit ;; esac

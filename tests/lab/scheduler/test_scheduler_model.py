@@ -16,14 +16,13 @@ from hypothesis import strategies as st
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state import cluster as gather
-from kvmha.policy import scheduler_model
 from kvmha.policy.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot
-from kvmha.policy.scheduler_model import transition_safety
-from kvmha.policy.scheduler_model.transition_safety import FENCE, MIGRATE_FROM, MIGRATE_TO, START, STOP, Step
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
-from tests import pacemaker
+from tests import pacemaker, scheduler_model
 from tests.drawn_cibs import drawn
+from tests.scheduler_model import transition_safety
+from tests.scheduler_model.transition_safety import FENCE, MIGRATE_FROM, MIGRATE_TO, START, STOP, Step
 
 SOME = 150
 ALL = 2000

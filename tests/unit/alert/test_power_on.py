@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import json
 
 import pytest
@@ -348,12 +347,6 @@ def named(xml):
 )
 def test_a_device_that_only_switches_off_always_has_somebody_to_switch_on(first, more, want):
     assert named(rendered(first, more)) == (want, want)
-
-
-@pytest.mark.parametrize("name", ["pacemaker_alert", "power_on"])
-def test_a_handler_of_an_earlier_version_still_finds_its_agent(name):
-    former = importlib.import_module(f"kvmha.observe.{name}")
-    assert former is importlib.import_module(f"kvmha.alert.{name}")
 
 
 @pytest.mark.parametrize(("members", "is_switched_on"), [("n1 n2 \n", True), ("n1 n2 n3 \n", False), ("", False)])

@@ -6,11 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy import action_times, invariants, timing
+from kvmha.policy import action_times, timing
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
 from kvmha.policy.failover import FailoverOutlook, PredictedFencing
 from kvmha.policy.quorum import QuorumSettings, SplitJudgement, effective_rules
 from kvmha.policy.scheduler_plan import FENCE, PlannedAction, PlannedTransition
+from tests import policy_invariants
 
 GUESTS = tuple(
     Resource(name=name, agent="ocf:kvmha:VirtualDomain", kind=GUEST, nodes=("n1",), memory_mib=1024, start_s=2.0)
@@ -104,4 +105,4 @@ def test_nothing_begins_before_what_it_waits_for_has_ended(shape, fails):
     resources = {each.name: each for each in GUESTS}
     ends = action_times._ends(CLUSTER, actions, resources, fencings, timing.exact_time(0.0), 100.0)
     assert set(ends) == {action.id for action in actions}
-    invariants.check_action_times(actions, ends)
+    policy_invariants.check_action_times(actions, ends)

@@ -69,20 +69,6 @@ def test_without_the_section_nothing_is_due_or_judged():
     assert backup_plan.choose_due(CLUSTER, "n1", now=NOW) == ()
 
 
-@pytest.mark.parametrize(
-    ("text", "seconds"),
-    [("30m", 1800), ("24h", DAY), ("1 day", DAY), ("7d", 7 * DAY), ("2w", 14 * DAY), ("90 min", 5400)],
-)
-def test_a_time_has_its_unit(text, seconds):
-    assert backup_plan.parse_duration(text) == seconds
-
-
-@pytest.mark.parametrize("text", ["", "24", "h", "1.5h", "-1h", "24H", "1h30m", "٣h", "1 month"])
-def test_what_is_no_time_is_refused(text):
-    with pytest.raises(ValueError, match=f"^{text}$"):
-        backup_plan.parse_duration(text)
-
-
 def test_each_guest_is_backed_up_by_the_node_on_which_it_runs():
     nothing = cluster(web1=BackupRecord(), web2=BackupRecord(), db=BackupRecord())
     assert backup_plan.choose_due(nothing, "n1", now=NOW) == ("db", "web1")

@@ -6,8 +6,9 @@ import itertools
 
 import pytest
 
-from kvmha.policy import disk_copy_plan, invariants
+from kvmha.policy import disk_copy_plan
 from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
+from tests import policy_invariants
 
 DISK = DiskFile(path="/d/web1.img", size=10, allocated=6, is_there=False)
 ISO = DiskFile(path="/d/setup.iso", size=4, allocated=4, is_read_only=True, is_there=True)
@@ -76,4 +77,4 @@ def test_whatever_is_seen_nothing_is_lost():
     for one, two in itertools.product(files, files):
         for is_here, free in itertools.product((True, False), (0, 100)):
             seen = view(one, two.replace(path="/d/two.img"), is_on_source=is_here, free=free)
-            invariants.check_disk_copy_plan(seen, disk_copy_plan.plan_disk_copy(seen))
+            policy_invariants.check_disk_copy_plan(seen, disk_copy_plan.plan_disk_copy(seen))

@@ -5,10 +5,10 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy import invariants
 from kvmha.policy.drain_plan import DrainGuest, DrainTarget, plan_drain
 from kvmha.policy.migration_devices import COLD, DEPENDS, FORBIDS, LIVE, REFUSED, RULES_OUT, MigrationReason
 from kvmha.policy.migration_preflight import BACKUP, Preflight
+from tests import policy_invariants
 
 
 def candidate(target, verdict=LIVE, seconds=10.0):
@@ -24,7 +24,7 @@ def mover(name, memory=1024.0, *candidates, priority=0):
 
 def made(*movers, free=None, at_once=2, may_be_cold=False):
     found = plan_drain(movers, {"n2": 4096.0} if free is None else free, at_once=at_once, may_be_cold=may_be_cold)
-    invariants.check_drain_plan(found, movers, {"n2": 4096.0} if free is None else free)
+    policy_invariants.check_drain_plan(found, movers, {"n2": 4096.0} if free is None else free)
     return found
 
 

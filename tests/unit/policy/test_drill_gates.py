@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from kvmha.policy import drill_gates, invariants
+from kvmha.policy import drill_gates
 from kvmha.policy.cluster_snapshot import REPLICA, FailedOperation, ReplicaScore, Resource
 from kvmha.policy.drill_gates import (
     BACKUP,
@@ -24,6 +24,7 @@ from kvmha.policy.drill_gates import (
     DrillContext,
 )
 from kvmha.policy.quorum import QuorumSettings, Voter, VotingDevice
+from tests import policy_invariants
 from tests.unit.policy.test_protection import FENCES, NOW, TRIALS, WEB1, WHOLE
 from tests.unit.policy.test_protection import NODES as MEMBERS
 
@@ -35,7 +36,7 @@ def judged(snapshot, *, target="n2", takes_node=True, may_harm=False, **around):
     gates = drill_gates.check_gates(
         snapshot, DrillContext(**values), target=target, takes_node=takes_node, may_harm=may_harm
     )
-    invariants.check_drill_gates(gates, takes_node=takes_node, may_harm=may_harm)
+    policy_invariants.check_drill_gates(gates, takes_node=takes_node, may_harm=may_harm)
     return gates
 
 

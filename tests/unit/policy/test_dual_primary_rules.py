@@ -6,10 +6,11 @@ import itertools
 
 import pytest
 
-from kvmha.policy import dual_primary_rules, invariants
+from kvmha.policy import dual_primary_rules
 from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S, SOURCE, TARGET, why_not_allow, why_not_promote_target
 from kvmha.policy.peer_data import NodeView
 from kvmha.policy.replica import Peer, PeerVolume, Replica, Volume
+from tests import policy_invariants
 
 
 def peer(name="n2", *, connection="Connected", role="Secondary", disk="UpToDate", replication="Established"):
@@ -134,4 +135,4 @@ def test_a_permission_never_has_a_third_primary_or_old_data():
         other = peer(connection=connection, role=peer_role, disk=peer_disk)
         seen = replica(other, peer("n3", connection=third_connection, role=third_role), role=role, disk=disk)
         for why_not in (why_not_allow, why_not_promote_target):
-            invariants.check_dual_primary_rules(seen, other, why_not(seen, other, None))
+            policy_invariants.check_dual_primary_rules(seen, other, why_not(seen, other, None))

@@ -6,9 +6,10 @@ from itertools import combinations
 
 import pytest
 
-from kvmha.policy import failover, invariants, quorum
+from kvmha.policy import failover, quorum
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, NodeFenceDevice, Resource
 from kvmha.policy.failover import FailureEvent, predict_failover
+from tests import policy_invariants
 
 
 def node(name: str, *, delay: float = 0.0, devices: bool = True, **more) -> Node:
@@ -195,5 +196,5 @@ def test_whatever_dies_or_is_cut_off_no_part_without_quorum_fences(count):
             for cuts in range(len(rest) + 1):
                 for cut in combinations(rest, cuts):
                     found = predict_failover(whole, FailureEvent(dead=dead, cut=cut))
-                    invariants.check_failover(whole, found, {})
+                    policy_invariants.check_failover(whole, found, {})
                     assert set(found.standing) <= set(rest)

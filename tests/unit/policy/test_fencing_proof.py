@@ -6,8 +6,9 @@ import itertools
 
 import pytest
 
-from kvmha.policy import fencing_proof, invariants
+from kvmha.policy import fencing_proof
 from kvmha.policy.fencing_proof import FAILED, FRESH_S, OFF, ON, FencePath, FenceTrial
+from tests import policy_invariants
 
 NOW = 1_800_000_000.0
 FIRST = FencePath(device="fence-n1", target="n1", node="n2")
@@ -49,7 +50,7 @@ def test_nothing_is_said_to_be_proven_that_is_not():
     for size in range(4):
         for chosen in itertools.permutations(kinds, size):
             judged = fencing_proof.judge_paths([FIRST, SECOND], chosen, now=NOW)
-            invariants.check_fencing_proof(judged, now=NOW)
+            policy_invariants.check_fencing_proof(judged, now=NOW)
             is_proven, _ = fencing_proof.summarize_proofs(judged, now=NOW)
             assert (is_proven is True) == all(each.is_proven for each in judged)
 

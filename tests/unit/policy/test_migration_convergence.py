@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy import invariants
 from kvmha.policy.migration_convergence import (
     ABORT,
     LEAVE,
@@ -22,6 +21,7 @@ from kvmha.policy.migration_convergence import (
     note_step,
     start_course,
 )
+from tests import policy_invariants
 
 amounts = st.floats(min_value=0, max_value=1e6)
 samples = st.builds(
@@ -56,7 +56,7 @@ def test_whatever_libvirt_says_the_pause_keeps_its_limit_and_the_move_its_deadli
         if sample is not None:
             course = add_sample(course, sample.replace(at=at))
         step = next_step(course, schedule, limits, at=at)
-        invariants.check_migration_convergence(step, course, limits, at=at)
+        policy_invariants.check_migration_convergence(step, course, limits, at=at)
         if step.act in (ABORT, LEAVE):
             ended = step.act
             break

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy import invariants
 from kvmha.policy.migration_convergence import SCHEDULES, MigrationLimits
 from kvmha.policy.migration_prediction import (
     LOST,
@@ -21,6 +20,7 @@ from kvmha.policy.migration_prediction import (
     last_path_speed,
     predict_migration,
 )
+from tests import policy_invariants
 
 
 def made(
@@ -45,7 +45,7 @@ def made(
         past=past,
         touched_mib=touched,
     )
-    invariants.check_migration_prediction(found)
+    policy_invariants.check_migration_prediction(found)
     return found
 
 

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy import invariants
 from kvmha.policy.migration_devices import COLD, DEVICE_EFFECTS, LIVE, REFUSED, VERDICTS, GuestDevice
 from kvmha.policy.migration_path import MigrationPath
 from kvmha.policy.migration_preflight import (
@@ -19,6 +18,7 @@ from kvmha.policy.migration_preflight import (
     judge_migration,
 )
 from kvmha.policy.processors import CpuComparison
+from tests import policy_invariants
 
 N1 = ClusterNode(name="n1", is_online=True)
 N2 = ClusterNode(name="n2", is_online=True)
@@ -213,7 +213,7 @@ def test_what_speaks_against_a_move_is_told(view, verdict, code, said):
     assert found.verdict == verdict
     assert [reason.code for reason in found.reasons] == [code]
     assert said in found.reasons[0].said
-    invariants.check_migration_preflight(view, found)
+    policy_invariants.check_migration_preflight(view, found)
 
 
 @pytest.mark.parametrize(
@@ -311,4 +311,4 @@ def test_no_view_of_the_world_lets_a_guest_go_that_must_not(view):
     found = judge_migration(view)
     assert found.verdict in VERDICTS
     assert found.verdict == LIVE or found.reasons
-    invariants.check_migration_preflight(view, found)
+    policy_invariants.check_migration_preflight(view, found)

@@ -12,10 +12,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvmha.policy import invariants, peer_data, promotion
+from kvmha.policy import peer_data, promotion
 from kvmha.policy.peer_data import LEFT, WENT_ON, NodeView, PeerDataAccount
 from kvmha.policy.promotion import PromotionScores
 from kvmha.policy.replica import PRIMARY, SECONDARY, Peer, PeerVolume, Replica, Volume
+from tests import policy_invariants
 
 DEPTH = 5
 
@@ -496,4 +497,4 @@ def test_no_score_is_given_where_a_promotion_would_be_refused_for_its_data(actio
             world.look(node)
             replica = world.replica(node)
             score = promotion.score_replica(replica, node.known, PromotionScores(), is_guarded=True)
-            invariants.check_promotion(replica, node.known, PromotionScores(), score)
+            policy_invariants.check_promotion(replica, node.known, PromotionScores(), score)

@@ -6,10 +6,11 @@ import itertools
 
 import pytest
 
-from kvmha.policy import invariants, peer_fencing
+from kvmha.policy import peer_fencing
 from kvmha.policy.peer_data import NodeView
 from kvmha.policy.peer_fencing import CLAIM, CONSTRAIN, FENCE_PEER, GIVE_UP, STEP_DOWN, WAIT, decide_peer_fencing
 from kvmha.policy.replica import Replica, Volume
+from tests import policy_invariants
 
 HERE = NodeView(name="n2", is_online=True)
 
@@ -110,6 +111,6 @@ def test_drbd_is_never_told_that_a_peer_is_gone_which_may_be_running():
     stale = (None, "n2 may be newer")
     for seen, node, quorate, excluded, source, why in itertools.product(replicas, nodes, flags, flags, flags, stale):
         given = verdict(seen, node, is_quorate=quorate, excluded=excluded, may_shoot=source, why_stale=why)
-        invariants.check_peer_fencing(given, node, is_quorate=quorate)
+        policy_invariants.check_peer_fencing(given, node, is_quorate=quorate)
         # DRBD takes that for a dead peer, and goes on or promotes (recorded as fence-peer-exit-5-promoting).
         assert not (seen is not None and seen.is_up_to_date and given.code == peer_fencing.UNREACHABLE)

@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from kvmha.policy import invariants, promotion
+from kvmha.policy import promotion
 from kvmha.policy.data_loss import find_data_losses
 from kvmha.policy.peer_data import (
     STANDINGS,
@@ -19,6 +19,7 @@ from kvmha.policy.peer_data import (
 )
 from kvmha.policy.promotion import PromotionScore, PromotionScores, score_replica, why_not_promote
 from kvmha.policy.replica import Peer, PeerVolume, Replica, Volume
+from tests import policy_invariants
 
 SCORES = PromotionScores()
 
@@ -43,7 +44,7 @@ def known(standing="equal", role="Secondary", **more):
 
 def given(seen, knowledge=None, **more):
     found = score_replica(seen, knowledge or PeerDataAccount(), SCORES, is_guarded=more.pop("is_guarded", True), **more)
-    invariants.check_promotion(seen, knowledge or PeerDataAccount(), SCORES, found)
+    policy_invariants.check_promotion(seen, knowledge or PeerDataAccount(), SCORES, found)
     return found.value
 
 
@@ -152,9 +153,9 @@ def test_drbds_quorum_takes_the_place_of_the_account():
 def test_the_invariants_can_fail():
     seen = replica(promotion_score=5)
     with pytest.raises(AssertionError, match="above DRBD's own"):
-        invariants.check_promotion(seen, PeerDataAccount(), SCORES, PromotionScore(value=10))
+        policy_invariants.check_promotion(seen, PeerDataAccount(), SCORES, PromotionScore(value=10))
     with pytest.raises(AssertionError, match="may hold newer"):
-        invariants.check_promotion(replica("UpToDate", AWAY), known("ahead"), SCORES, PromotionScore(value=10))
+        policy_invariants.check_promotion(replica("UpToDate", AWAY), known("ahead"), SCORES, PromotionScore(value=10))
 
 
 DISKS = ("UpToDate", "Consistent", "Outdated", "Inconsistent", "Diskless", "Failed", "Attaching", "Negotiating", "Odd")
@@ -172,7 +173,9 @@ def test_every_state_keeps_the_invariants():
     for disk, other, (may, bound), standing in itertools.product(DISKS, peers, bounds, (*STANDINGS, None)):
         knowledge = known(standing) if standing else PeerDataAccount()
         seen = replica(disk, other, may_promote=may, promotion_score=bound)
-        invariants.check_promotion(seen, knowledge, SCORES, score_replica(seen, knowledge, SCORES, is_guarded=True))
+        policy_invariants.check_promotion(
+            seen, knowledge, SCORES, score_replica(seen, knowledge, SCORES, is_guarded=True)
+        )
 
 
 def node(**more):

@@ -6,8 +6,9 @@ from itertools import combinations
 
 import pytest
 
-from kvmha.policy import invariants, quorum
+from kvmha.policy import quorum
 from kvmha.policy.quorum import QuorumSettings, Voter, VotingDevice, judge_split
+from tests import policy_invariants
 
 
 def settings(count: int, **more) -> QuorumSettings:
@@ -52,7 +53,7 @@ def test_at_most_one_part_is_quorate_whatever_falls_apart_and_dies(count, option
         for alive in combinations(names, size):
             for parts in partitions(list(alive)):
                 for is_cold in (False, True):
-                    invariants.check_split(judge_split(settings(count, **options), parts, is_cold=is_cold))
+                    policy_invariants.check_split(judge_split(settings(count, **options), parts, is_cold=is_cold))
 
 
 def test_the_larger_part_goes_on_and_may_fence_the_other():

@@ -6,9 +6,10 @@ import itertools
 
 import pytest
 
-from kvmha.policy import invariants, recovery_objectives
+from kvmha.policy import recovery_objectives
 from kvmha.policy.protection import GuestProtection
 from kvmha.policy.recovery_objectives import BREAKS, KEEPS, NOT_PROMISED, UNKNOWN, LastVerdict, MeasuredRecovery
+from tests import policy_invariants
 
 NOW = 1_800_000_000.0
 
@@ -53,7 +54,7 @@ def test_no_combination_is_said_to_be_kept_that_is_not():
         (None, 5.0, 50.0), (None, 30.0), ((), (5.0,), (50.0,), (5.0, 50.0))
     ):
         entries = recovery_objectives.compare_recoveries([guest(foretold, limit)], measured(*times), now=NOW)
-        invariants.check_recovery_objectives(entries)
+        policy_invariants.check_recovery_objectives(entries)
 
 
 def test_the_median_and_the_age_are_of_what_was_measured():

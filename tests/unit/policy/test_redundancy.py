@@ -6,10 +6,10 @@ import itertools
 
 import pytest
 
-from kvmha.policy import invariants
 from kvmha.policy.redundancy import judge_redundancy
 from kvmha.policy.replica import REDUCED, WELL, Peer, PeerVolume, Replica, Volume, judge_health
 from kvmha.tools.drbd import parse_events
+from tests import policy_invariants
 from tests.drbd_recordings import VERSIONS, recorded
 from tests.unit.policy.test_replica import AWAY, replica
 
@@ -119,7 +119,7 @@ def test_whatever_drbd_says_the_promises_hold():
         DISKS, (*DISKS, "DUnknown"), CONNECTIONS, REPLICATIONS, (False, True)
     ):
         seen = replica(mine, peer_disk=theirs, connection=connection, replication=replication)
-        invariants.check_redundancy(seen, judge_redundancy(seen, split=("n2",) if is_split else ()))
+        policy_invariants.check_redundancy(seen, judge_redundancy(seen, split=("n2",) if is_split else ()))
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -127,7 +127,7 @@ def test_whatever_drbd_says_the_promises_hold():
 def test_what_real_drbd_said_is_judged_as_its_health_is(version, case):
     (seen,) = parse_events(recorded(version, case))
     found = judge_redundancy(seen)
-    invariants.check_redundancy(seen, found)
+    policy_invariants.check_redundancy(seen, found)
     assert found.level == judge_health(seen, suspended_for=0.0, patience=60.0).level
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-from kvmha.policy import decisions, failover, invariants, quorum, survivor
+from kvmha.policy import decisions, failover, quorum, survivor
 from kvmha.policy.cluster_snapshot import (
     FENCING,
     GUEST,
@@ -21,6 +21,7 @@ from kvmha.policy.cluster_snapshot import (
 )
 from kvmha.policy.failover import FailureEvent
 from kvmha.policy.survivor import CHANGE, KEEP, REFUSE, choose_survivor
+from tests import policy_invariants
 
 
 def node(name: str, *, delay: float = 0.0, usual: float = 1.0, **more) -> Node:
@@ -271,12 +272,12 @@ def test_whatever_the_pair_is_like_the_one_to_keep_survives_once_it_is_written_a
         replicas=replicas(*scores), properties={"priority-fencing-delay": weight},
     )  # fmt: skip
     found = choose_survivor(there)
-    invariants.check_survivor(there, found)
+    policy_invariants.check_survivor(there, found)
     if found.act == REFUSE:
         return
     after = applied(there, found)
     again = choose_survivor(after)
-    invariants.check_survivor(after, again)
+    policy_invariants.check_survivor(after, again)
     assert again.act == KEEP
     assert again.choice.node == found.choice.node
     look = failover.predict_failover(after, FailureEvent(cut=("n1",)))

@@ -6,9 +6,9 @@ import random
 
 from hypothesis import given, settings
 
-from kvmha.policy import invariants
 from kvmha.policy.placement import GuestDemand
 from kvmha.policy.placement.admission import judge_admission, move_guest, why_not_drain
+from tests import policy_invariants
 from tests.unit.policy.placement import clusters
 from tests.unit.policy.placement.test_loss_plans import PHASES
 
@@ -115,7 +115,7 @@ def test_the_first_guests_of_a_cluster_whose_sizes_nobody_knows_are_admitted():
     first = [GuestDemand(name=name, node=node, memory_mib=None) for name, node in (("a", "n1"), ("b", "n2"))]
     after = empty.replace(guests=tuple(first))
     answer = judge_admission(empty, after)
-    invariants.check_admission(empty, after, answer)
+    policy_invariants.check_admission(empty, after, answer)
     assert answer.is_admitted
     assert set(codes(answer)) == {"memory-unknown"}
 
@@ -137,5 +137,5 @@ def test_what_is_admitted_destroys_nothing_and_what_is_refused_would(seed):
     acts.append(there.replace(hosts=tuple(each for each in there.hosts if each is not host)))
     for after in acts:
         answer = judge_admission(there, after)
-        invariants.check_admission(there, after, answer)
+        policy_invariants.check_admission(there, after, answer)
         assert judge_admission(there, there).reasons == ()

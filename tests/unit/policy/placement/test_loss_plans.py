@@ -6,8 +6,9 @@ import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
-from kvmha.policy import invariants, placement
+from kvmha.policy import placement
 from kvmha.policy.placement import GuestDemand, HostCapacity, PlacementCluster
+from tests import policy_invariants
 from tests.unit.policy.placement import clusters
 
 cluster = clusters.cluster
@@ -156,7 +157,7 @@ def test_a_plan_keeps_its_promises_and_holds_exactly_where_a_packing_exists(seed
     there = clusters.drawn(seed)
     found = placement.n_plus_one(there, depth)
     for plan in found.plans:
-        invariants.check_loss_plans(there, plan)
+        policy_invariants.check_loss_plans(there, plan)
         assert plan.is_proven
         assert plan.holds == clusters.exists(there, plan.lost)
 

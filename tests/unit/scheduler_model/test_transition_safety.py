@@ -9,7 +9,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvmha.policy import scheduler_model
 from kvmha.policy.cluster_snapshot import (
     FENCING,
     GUEST,
@@ -22,8 +21,9 @@ from kvmha.policy.cluster_snapshot import (
     ReplicaScore,
     Resource,
 )
-from kvmha.policy.scheduler_model import transition_safety
-from kvmha.policy.scheduler_model.transition_safety import FENCE, MIGRATE_FROM, MIGRATE_TO, START, STOP, Step, Unsafe
+from tests import scheduler_model
+from tests.scheduler_model import transition_safety
+from tests.scheduler_model.transition_safety import FENCE, MIGRATE_FROM, MIGRATE_TO, START, STOP, Step, Unsafe
 from tests.unit.policy.placement.test_loss_plans import PHASES
 
 DEVICE = Resource(name="fence", agent="stonith:fence_ipmilan", kind=FENCING)

@@ -16,8 +16,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.policy.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot, Node, Resource
-from kvmha.policy.scheduler_model.scores import Scores
 from kvmha.record import Record
+from tests.scheduler_model.scores import Scores
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -1,7 +1,4 @@
-"""Check that an answer of kvmha.policy keeps what the module it comes from promises.
-
-For tests, and for programs that import these functions; kvmha itself does not call them.
-"""
+"""Check that an answer of kvmha.policy keeps what the module it comes from promises."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from kvmha.record import Record
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from kvmha.policy.scheduler_model import Expectation
+    from tests.scheduler_model import Expectation
 
 FENCE = "fence"
 STOP = "stop"

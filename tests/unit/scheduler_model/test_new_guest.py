@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy.placement import GuestDemand
-from kvmha.policy.scheduler_model.new_guest import add_guest
+from tests.scheduler_model.new_guest import add_guest
 from tests.unit.policy.placement.clusters import cluster
 
 NEW = GuestDemand(name="c", memory_mib=4, overhead_mib=0)
