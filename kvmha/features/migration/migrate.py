@@ -80,7 +80,8 @@ def plan_migration(
     ``is_forced`` notes in the journal and the system's log that the plan is carried out in spite of its refusals.
     """
     context.copies_disks = copies_disks
-    waiting_writes.refuse_guest_stop(context.host, context.document, guest.name, guest.source)
+    for node in guest.nodes:
+        waiting_writes.refuse_guest_stop(context.host, context.document, guest.name, node)
     view, preflight = choose_target(context, guest, target)
     may_be_cold = may_be_cold or copies_disks
     refuse_impossible(preflight, may_be_cold=may_be_cold or guest.param("migration_mode") == "cold")

@@ -13,7 +13,10 @@ from kvmha.features.migration import manual_move
 from kvmha.features.migration import migrate as planning
 from kvmha.policy import migration_preflight
 from kvmha.policy.migration_devices import DEPENDS, MigrationReason
+from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeHost
+
+EMPTY = "<cib><configuration/></cib>"
 
 REFUSAL = "web2 has no place if n2 is lost"
 
@@ -26,7 +29,9 @@ def asked(mocker):
     guest = SimpleNamespace(name="web1", nodes=("n1",), param=lambda _name: "live")
     view = SimpleNamespace(target="n2", guest=SimpleNamespace(memory_mib=0.0), path=None)
     preflight = migration_preflight.Preflight(guest="web1", source="n1", target="n2", verdict="live", reasons=())
-    context = SimpleNamespace(guest=lambda _name: guest, check_node=lambda name: name)
+    context = SimpleNamespace(
+        guest=lambda _name: guest, check_node=lambda name: name, host=None, document=cib.load(EMPTY)
+    )
     mocker.patch.object(manual_move, "MigrationContext", return_value=context)
     mocker.patch.object(manual_move, "recover_disk_copy", return_value=False)
     mocker.patch.object(manual_move, "recover_failed_move", return_value=False)

@@ -17,6 +17,7 @@ class FakeMove:
     def __init__(self, name, *, is_on_drbd):
         self.guest = types.SimpleNamespace(name=name)
         self.is_on_drbd = is_on_drbd
+        self.is_cold = False
         self.has_gone = False
         self.state = WAITING
 
@@ -37,7 +38,7 @@ class FakeMove:
 
 
 def drained(*, is_on_drbd, at_once=2):
-    made = types.SimpleNamespace(at_once=at_once, items=())
+    made = types.SimpleNamespace(at_once=at_once, items=(), refusals=())
     work = drain.Drain(types.SimpleNamespace(host=None), "n1", made, Reporter())
     work.waiting = [FakeMove(name, is_on_drbd=is_on_drbd) for name in ("web1", "web2", "web3")]
     return work, list(work.waiting)
@@ -52,6 +53,12 @@ def test_as_many_begin_as_may():
     assert names(work._start_next()) == ["web1", "web2"]
     web1.state = MOVED
     assert names(work._start_next()) == ["web2", "web3"]
+
+
+def test_no_guest_is_waited_for_while_another_one_migrates():
+    work, (_web1, web2, _web3) = drained(is_on_drbd=False)
+    web2.is_cold = True
+    assert names(work._start_next()) == ["web1"]
 
 
 def test_while_a_guests_disk_has_moved_and_the_guest_has_not_the_cluster_is_left_as_it_is():
