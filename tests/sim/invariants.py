@@ -11,7 +11,7 @@ from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped
-from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
+from kvmha.tools.pacemaker.times import parse_timeout_ms
 from tests.sim.files import Folder
 from tests.sim.guests import END, STOP
 from tests.sim.pace import Pace

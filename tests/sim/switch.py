@@ -10,7 +10,7 @@ from __future__ import annotations
 import functools
 
 from kvmha.policy.network_links import Link
-from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
+from kvmha.tools.pacemaker.times import parse_timeout_ms
 from tests.sim import invariants
 from tests.sim.programs import PROGRAMS
 from tests.sim.tools.links import HOST_BRIDGE, Links

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.tools.pacemaker.cib.values import parse_interval_ms
 from kvmha.tools.pacemaker.pcs import PROGRAM, Argv, totem_argv
+from kvmha.tools.pacemaker.times import parse_interval_ms
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

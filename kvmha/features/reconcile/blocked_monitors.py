@@ -20,8 +20,6 @@ AGENT = "/usr/lib/ocf/resource.d/kvmha/VirtualDomain"
 
 REASON_PREFIX = "ocf-exit-reason:"
 
-DEFAULT_TIMEOUT_MS = 20_000
-
 STATE_FILE = "blocked-monitors"
 """By its interval in milliseconds, when each monitor has begun last."""
 
@@ -52,7 +50,7 @@ def _is_monitor(operation: cib.Operation) -> bool:
 
 def _run_monitor(context: MigrationContext, guest: GuestResource, operation: cib.Operation) -> str:
     timeout = operation.timeout or context.cib.operation_defaults.get("timeout", "")
-    timeout_ms = cib.parse_timeout_ms(timeout) or DEFAULT_TIMEOUT_MS
+    timeout_ms = cib.operation_timeout_ms(timeout)
     env = {
         **{f"OCF_RESKEY_{name}": value for name, value in guest.resource.params.items()},
         "OCF_RESKEY_CRM_meta_interval": str(cib.parse_interval_ms(operation.interval)),

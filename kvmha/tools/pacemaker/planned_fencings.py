@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from xml.etree import ElementTree
 
 from kvmha.host import CommandError
 from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_simulate, stonith_admin
+from kvmha.tools.pacemaker.times import parse_interval_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
-
-UNITS_S = {"": 1, "s": 1, "sec": 1, "m": 60, "min": 60, "h": 3600, "hr": 3600, "ms": 0.001, "msec": 0.001}
 
 TOLERANCE_S = 10
 """A node that was fenced so recently, while the plan was made, is not fenced again."""
@@ -55,21 +53,16 @@ def parse(graph: str) -> tuple[PlannedFencing, ...]:
     except ElementTree.ParseError as error:
         raise CommandError(("crm_simulate",), f"wrote a transition graph that cannot be parsed: {error}") from None
     # Pacemaker 3.0.2 calls fencing what was called stonith before.
-    timeout_s = _parse_seconds(root.get("fencing-timeout") or root.get("stonith-timeout") or "")
+    timeout_ms = parse_interval_ms(root.get("fencing-timeout") or root.get("stonith-timeout") or "") or 0
     return tuple(
         PlannedFencing(
             node=event.get("on_node", ""),
             node_id=event.get("on_node_uuid", ""),
             action=action,
             delay_s=int(attributes.get("CRM_meta_priority_fencing_delay", "0")),
-            timeout_s=timeout_s or stonith_admin.REBOOT_LIMIT,
+            timeout_s=timeout_ms // 1000 or stonith_admin.REBOOT_LIMIT,
         )
         for event in root.iterfind("synapse/action_set/crm_event[@operation='stonith']")
         for attributes in event.iterfind("attributes")
         if (action := attributes.get("CRM_meta_stonith_action", "")) in ("reboot", "off")
     )
-
-
-def _parse_seconds(text: str) -> int:
-    """Return the seconds of a time such as 90, 2min or PT1M30S. The reader of the CIB needs lxml, which agents lack."""
-    return int(sum(int(number) * UNITS_S.get(unit, 0) for number, unit in re.findall(r"(\d+) *([a-z]*)", text.lower())))

@@ -6,7 +6,7 @@ import functools
 import time
 from collections import Counter
 
-from kvmha.tools.pacemaker.cib.values import parse_interval_ms
+from kvmha.tools.pacemaker.times import parse_interval_ms
 from tests.sim.programs import NotPlayed
 from tests.sim.tools import real_pacemaker
 from tests.sim.tools.cib import DONE, parse

@@ -6,7 +6,7 @@ from lxml import etree
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.policy.fencing_levels import WATCHDOG
-from kvmha.tools.pacemaker.cib.values import parse_timeout_ms
+from kvmha.tools.pacemaker.times import parse_timeout_ms
 from tests.sim.pace import Pace
 from tests.sim.programs import Exit, program
 from tests.sim.system_calls import CHECKOUT, outside

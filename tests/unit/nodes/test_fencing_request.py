@@ -83,7 +83,13 @@ def test_not_if_the_scheduler_takes_the_power_of_no_member(host, old, new):
     assert request(host) == []
 
 
-@pytest.mark.parametrize(("text", "seconds"), [("90", 90), ("90s", 90), ("PT1M30S", 90), ("90000ms", 90), ("", 60)])
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [
+        ("90", 90), ("90s", 90), ("PT1M30S", 90), ("90000ms", 90), ("3minutes", 180), ("120seconds", 120),
+        ("1.5min", 60), ("90.5s", 90), ("1h30m", 3600), ("", 60), ("soon", 60),
+    ],
+)  # fmt: skip
 def test_action_and_timeout_are_those_of_the_cluster(text, seconds):
     (fencing,) = planned_fencings.parse(GRAPH.replace("2min", text).replace("reboot", "off"))
     assert fencing.argv[1:5] == ("--fence", "n2", "--timeout", str(seconds))

@@ -40,7 +40,8 @@ from kvmha.tools.pacemaker.cib.records import (
     Ticket,
     Unread,
 )
-from kvmha.tools.pacemaker.cib.values import is_true, operation_timeout_ms, parse_interval_ms, parse_timeout_ms
+from kvmha.tools.pacemaker.cib.values import is_true
+from kvmha.tools.pacemaker.times import operation_timeout_ms, parse_interval_ms, parse_timeout_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -16,8 +16,9 @@ from kvmha.policy.pools import MISSING, TOO_SMALL
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import records as cib
-from kvmha.tools.pacemaker.cib import values as words
 from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, LEAVING, SNAPSHOT
+from kvmha.tools.pacemaker.cib.values import is_true
+from kvmha.tools.pacemaker.times import parse_interval_ms, parse_timeout_ms
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -105,13 +106,13 @@ def is_same_value(field: str, first: str, second: str) -> bool:
         return True
     name = field.rpartition(".")[2]
     if name in TIMEOUT_FIELDS or re.fullmatch(r"pcmk_\w+_timeout", name):
-        return words.parse_timeout_ms(first) == words.parse_timeout_ms(second) is not None
+        return parse_timeout_ms(first) == parse_timeout_ms(second) is not None
     if name in TIME_FIELDS:
         return _parse_times(first) == _parse_times(second) is not None
     if name in SCORE_FIELDS:
         return _normalise_score(first) == _normalise_score(second)
     if name in BOOLEAN_FIELDS:
-        return words.is_true(first) == words.is_true(second)
+        return is_true(first) == is_true(second)
     if name == "pcmk_host_list":
         return set(re.findall(r"[^\s,;]+", first)) == set(re.findall(r"[^\s,;]+", second))
     if name.endswith(NUMBER_FIELDS) and all(re.fullmatch(r"[0-9]+(\.[0-9]*)?", text) for text in (first, second)):
@@ -169,7 +170,7 @@ BOOLEAN_FIELDS = (
 def _parse_times(text: str) -> dict[str, int | None] | None:
     """Return milliseconds by node, as pcmk_delay_base may have them; None if Pacemaker cannot read one."""
     entries = re.split(r"[\s;]+", text.strip()) if ":" in text else [text]
-    times = {node: words.parse_interval_ms(time) for node, _, time in (entry.rpartition(":") for entry in entries)}
+    times = {node: parse_interval_ms(time) for node, _, time in (entry.rpartition(":") for entry in entries)}
     return None if None in times.values() else times
 
 

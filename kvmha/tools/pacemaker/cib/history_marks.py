@@ -6,7 +6,7 @@ Neither mark does harm if its writer dies. Its id has its time, by which kvmha c
 from __future__ import annotations
 
 from kvmha.tools.pacemaker.cib import editor, move_constraint
-from kvmha.tools.pacemaker.cib.values import parse_interval_ms
+from kvmha.tools.pacemaker.times import parse_interval_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

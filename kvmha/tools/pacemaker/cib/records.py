@@ -10,7 +10,8 @@ from __future__ import annotations
 from functools import cached_property
 
 from kvmha.record import Record
-from kvmha.tools.pacemaker.cib.values import is_true, parse_interval_ms
+from kvmha.tools.pacemaker.cib.values import is_true
+from kvmha.tools.pacemaker.times import parse_interval_ms
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
