@@ -148,7 +148,7 @@ def check_fencing_proof(judged: Iterable[PathProof], *, now: float) -> None:
 
 def check_migration_convergence(step: MigrationStep, course: Course, limits: MigrationLimits, *, at: float) -> None:
     """Raise AssertionError for a step that must never be taken."""
-    assert step.act in migration_convergence.ACTS, step
+    assert step.act in ("wait", "raise downtime", "post-copy", "abort", "leave"), step
     assert step.downtime_ms <= limits.downtime_ms, "beyond the guest's downtime limit"
     assert course.downtime_ms <= limits.downtime_ms, "beyond the guest's downtime limit"
     assert step.act != migration_convergence.POST_COPY or limits.may_post_copy, "post-copy is not allowed"

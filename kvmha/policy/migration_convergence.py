@@ -20,8 +20,7 @@ RAISE: Final = "raise downtime"
 POST_COPY: Final = "post-copy"
 ABORT: Final = "abort"
 LEAVE: Final = "leave"
-ACTS: tuple[MigrationAct, ...] = (WAIT, RAISE, POST_COPY, ABORT, LEAVE)
-"""LEAVE: the guest runs on the target already and its time here is up, so that nothing can be done from here."""
+"""The guest runs on the target already and its time here is up, so that nothing can be done from here."""
 
 LOOK_INTERVAL_S = 0.5
 """Seconds between two samples of a migration."""
@@ -156,7 +155,7 @@ class Course(Record):
 
 
 class MigrationStep(Record):
-    """One of ACTS, and why."""
+    """What to do, and why."""
 
     act: MigrationAct
     reason: str = ""

@@ -51,7 +51,6 @@ __all__ = [
     "RETURNS",
     "SAME",
     "STEAL_LIMIT",
-    "TOLD",
     "TOUCHES",
     "ClusterNode",
     "DrbdDisk",
@@ -71,8 +70,6 @@ LOGIN_REFUSALS = ("authentication", "Permission denied", "Host key verification"
 
 RETURNS = "returns"
 """The code of what makes a move by itself pointless; it is none where its node is drained."""
-
-TOLD = (ALLOWS, DEPENDS)
 
 # The first QEMU that reports the feature ht by a guest's topology, and the first libvirt that overlooks it in a guest
 # from an older one (libvirt's NEWS). Before that, such a migration ends with "extra features: ht".

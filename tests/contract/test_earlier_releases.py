@@ -16,6 +16,7 @@ from kvmha.policy.node_facts import format_node_facts
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from kvmha.tools.pacemaker.cib.configuration_items import RESOURCE
+from tests.cluster_templates import TEMPLATES
 from tests.unit.cluster.check import examples
 from tests.unit.cluster.check.hosts import healthy
 
@@ -77,7 +78,7 @@ def list_restarting(release, agent):
     return {"agent", *(f"params.{name}" for name in names)}
 
 
-@pytest.mark.parametrize("template", cluster_yaml.TEMPLATES)
+@pytest.mark.parametrize("template", TEMPLATES)
 def test_a_template_restarts_nothing(release, template, tmp_path):
     assert find_restarts(release, release / f"cluster-templates/{template}/cluster.yaml", tmp_path / "out") == []
 

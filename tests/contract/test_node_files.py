@@ -14,6 +14,7 @@ from kvmha.cluster.description import cluster_yaml, node_files, output_folder, r
 from kvmha.features.apply import host_files
 from kvmha.host import Completed, Host
 from kvmha.tools.fencing import sbd
+from tests.cluster_templates import TEMPLATES
 
 HOST = Host()
 
@@ -38,7 +39,7 @@ def told(*argv: str, env: dict[str, str] | None = None) -> Completed:
     return done
 
 
-@pytest.fixture(scope="module", params=cluster_yaml.TEMPLATES)
+@pytest.fixture(scope="module", params=TEMPLATES)
 def wanted(request, checkout) -> cluster_yaml.ClusterDescription:
     """Return each example's description."""
     return cluster_yaml.read(HOST, f"{checkout}/cluster-templates/{request.param}/cluster.yaml")

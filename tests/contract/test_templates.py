@@ -14,6 +14,7 @@ import pytest
 
 from kvmha.cluster.description import cluster_yaml, configuration, render
 from kvmha.host import Host
+from tests.cluster_templates import TEMPLATES
 
 HOST = Host()
 FORCED = """#!/bin/sh
@@ -30,10 +31,7 @@ COMPLETE = "three-node"
 
 set_up_by_tools = pytest.mark.parametrize(
     "wanted",
-    [
-        pytest.param(name, marks=[pytest.mark.in_node] + [pytest.mark.slow] * (name != COMPLETE))
-        for name in cluster_yaml.TEMPLATES
-    ],
+    [pytest.param(name, marks=[pytest.mark.in_node] + [pytest.mark.slow] * (name != COMPLETE)) for name in TEMPLATES],
     indirect=True,
     scope="module",
 )
@@ -51,7 +49,7 @@ def told(*argv: str, env: dict[str, str] | None = None) -> str:
     return HOST.run(*argv, timeout=800, env=env).out
 
 
-@pytest.fixture(scope="module", params=cluster_yaml.TEMPLATES)
+@pytest.fixture(scope="module", params=TEMPLATES)
 def wanted(request, checkout) -> cluster_yaml.ClusterDescription:
     """Return each example's description."""
     return cluster_yaml.read(HOST, f"{checkout}/cluster-templates/{request.param}/cluster.yaml")

@@ -17,6 +17,7 @@ from kvmha.features.apply import apply_plan, fence_trial
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay, history_marks, kept_stopped, move_constraint, stay_constraint
+from tests.cluster_templates import TEMPLATES
 
 GUEST = "web1"
 FENCE = "fence-n1"
@@ -99,7 +100,7 @@ WRITERS = {
 }
 
 
-@pytest.mark.parametrize("name", cluster_yaml.TEMPLATES)
+@pytest.mark.parametrize("name", TEMPLATES)
 def test_pacemaker_takes_each_example(cluster, checkout, name):
     wanted = example(checkout, name)
     apply(cluster, wanted)

@@ -38,9 +38,6 @@ if TYPE_CHECKING:
     FindDisks = Callable[[str], Iterable[PoolDisk]]
     T = TypeVar("T")
 
-TEMPLATES = (*TEMPLATE_BY_SIZE.values(), "two-node-qdevice", "stretched-pair")
-"""The folders of cluster-templates."""
-
 REPLACEMENT_CHARACTER = "\ufffd"
 """What replaces bytes that are not UTF-8, such as text in an old Windows encoding."""
 

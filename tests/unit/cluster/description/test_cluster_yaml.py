@@ -10,6 +10,7 @@ from kvmha.cluster.description.configuration import resources
 from kvmha.errors import UserError
 from kvmha.host import Completed, Host
 from kvmha.tools.pacemaker.cib import escaping
+from tests.cluster_templates import TEMPLATES
 
 GOOD = """\
 cluster: demo
@@ -496,12 +497,12 @@ def test_a_record_has_the_fields_of_its_table(table, make):
 
 
 def test_the_examples_together_show_every_field(checkout):
-    texts = [(checkout / f"cluster-templates/{name}/cluster.yaml").read_text() for name in cluster_yaml.TEMPLATES]
+    texts = [(checkout / f"cluster-templates/{name}/cluster.yaml").read_text() for name in TEMPLATES]
     names = {field.name for table, _ in rows(fields.CLUSTER, fields.ClusterDescription) for field in table}
     assert {name for name in names if not any(f"{name}:" in text for text in texts)} == set()
 
 
-@pytest.mark.parametrize("name", cluster_yaml.TEMPLATES)
+@pytest.mark.parametrize("name", TEMPLATES)
 def test_each_example_is_made_by_the_templates_in_its_folder(checkout, name):
     read = cluster_yaml.read(Host(), str(checkout / f"cluster-templates/{name}/cluster.yaml"))
     assert cluster_yaml.template_folder(read) == name

@@ -17,6 +17,7 @@ from kvmha.resources.floating_ip import FloatingIP
 from kvmha.resources.virtual_domain import VirtualDomain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Colocation, Location, Order, Ticket
+from tests.cluster_templates import TEMPLATES
 
 NODES = "nodes: [{name: n1, addresses: [10.0.0.1]%s}, {name: n2, addresses: [10.0.0.2]%s}%s]\n"
 FENCED = ", fencing: {agent: fence_ipmilan}"
@@ -38,7 +39,7 @@ def part(text: str, name: str) -> configuration.parts.Part:
     return next(part for part in made(text).parts if part.primitive.id == name)
 
 
-@pytest.fixture(params=cluster_yaml.TEMPLATES)
+@pytest.fixture(params=TEMPLATES)
 def example(request, checkout) -> configuration.Configuration:
     """Return what each example makes."""
     return configuration.build_configuration(
@@ -65,7 +66,7 @@ def test_a_part_refers_to_nothing_after_it(example):
             assert named <= {*known, ""}, constraint
 
 
-@pytest.mark.parametrize("name", cluster_yaml.TEMPLATES)
+@pytest.mark.parametrize("name", TEMPLATES)
 def test_the_xml_says_all_that_the_records_say(checkout, name):
     wanted = cluster_yaml.read(Host(), f"{checkout}/cluster-templates/{name}/cluster.yaml")
     ours = configuration.build_configuration(wanted)

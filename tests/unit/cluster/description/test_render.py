@@ -13,6 +13,7 @@ from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, output_folder, render
 from kvmha.host import CommandFailed, Completed, Host
 from kvmha.tools.pacemaker import first_cib
+from tests.cluster_templates import TEMPLATES
 
 # A NUL ends each argument and a record separator each call, for no argument holds these.
 PCS = """#!/bin/sh
@@ -324,7 +325,7 @@ def test_every_form_of_cluster_gets_a_quorum_of_its_own(checkout, nodes, quorum)
 
 
 @pytest.mark.parametrize("flavour", render.FLAVOURS)
-@pytest.mark.parametrize("name", cluster_yaml.TEMPLATES)
+@pytest.mark.parametrize("name", TEMPLATES)
 def test_a_shell_that_knows_only_posix_can_read_every_script(tmp_path, checkout, name, flavour):
     wanted = cluster_yaml.read(Host(), str(checkout / f"cluster-templates/{name}/cluster.yaml"))
     files = render.render(wanted, flavour)
@@ -338,7 +339,7 @@ def test_a_shell_that_knows_only_posix_can_read_every_script(tmp_path, checkout,
 
 
 @pytest.mark.parametrize("flavour", render.FLAVOURS)
-@pytest.mark.parametrize("name", cluster_yaml.TEMPLATES)
+@pytest.mark.parametrize("name", TEMPLATES)
 def test_every_file_says_where_it_comes_from_and_ends_with_a_line(checkout, name, flavour):
     wanted = cluster_yaml.read(Host(), str(checkout / f"cluster-templates/{name}/cluster.yaml"))
     for file, text in render.render(wanted, flavour).items():
