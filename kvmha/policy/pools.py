@@ -78,7 +78,7 @@ class PoolDisk(Record):
     order: str = ""
     """What the command that made it with its guest was told, and the state of its source, as digests."""
     is_made_whole: bool = False
-    """On DRBD, it is younger than kvmha 0.4.0, whose later replicas of a disk lacked the data beyond 1 TiB."""
+    """On DRBD, it is younger than kvmha 0.4.0, whose later replicas of a disk lacked data."""
 
     @property
     def is_left_over(self) -> bool:

@@ -48,9 +48,14 @@ class ReplicaComparison(Record):
         return bool(self.lacking_kib) or self.differs_kib > HARMLESS_KIB
 
 
+def is_unproven(disk: PoolDisk | None, last: ReplicaComparison | None) -> bool:
+    """Tell whether a replica may lack its last 256 KiB, as those did that kvmha 0.4.0 made for an existing disk."""
+    return disk is not None and last is None and not disk.is_made_whole and len(disk.nodes) == 2
+
+
 def is_suspect(disk: PoolDisk | None, last: ReplicaComparison | None) -> bool:
-    """Tell whether a replica may be empty beyond 1 TiB, as those were that kvmha 0.4.0 made for an existing disk."""
-    return disk is not None and last is None and not disk.is_made_whole and disk.size > TIB and len(disk.nodes) == 2
+    """Tell whether it may also be empty beyond 1 TiB."""
+    return disk is not None and is_unproven(disk, last) and disk.size > TIB
 
 
 def is_due(last: ReplicaComparison | None, now: float) -> bool:

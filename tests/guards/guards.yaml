@@ -2994,10 +2994,16 @@ refused-copy-outlasts-a-start:
 new-replica-bitmap-not-read-back:
   harm: a new replica is UpToDate without the data that its bitmap did not mark
   file: actions/pools/new_replica.py
-  text: 'if not byte_ranges.subtract(used, marked):'
-  instead: 'if True:'
+  text: 'is_marked and '
   tests:
     - sim/test_large_replicas.py::test_a_bitmap_that_lacks_a_part_gets_no_generation
+
+new-replica-end-not-copied:
+  harm: a new replica is UpToDate without the last 256 KiB, whose mark the kernel drops
+  file: actions/pools/new_replica.py
+  text: ' and _copy_end(source, new, resource.disk, size)'
+  tests:
+    - sim/test_large_replicas.py::test_a_new_replica_has_the_data_beyond_each_tib_and_costs_only_those
 
 migration-to-doubtful-replica:
   harm: a guest migrates to a replica that is empty beyond 1 TiB

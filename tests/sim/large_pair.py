@@ -1,4 +1,4 @@
-"""The pair with a guest whose disk has 5 TiB, and marks on both sides of 1, 2 and 4 TiB."""
+"""The pair with a guest whose disk has 5 TiB, and marks on both sides of 1, 2 and 4 TiB, and at its end."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from tests.sim.week import bring_back, lose, set_up_pair, wipe
 DISK = "web1-vda"
 SIZE = 5 * TIB
 
-MARKS = {offset: f"mark at {offset}".encode() for border in (1, 2, 4) for offset in (border * TIB - GIB, border * TIB)}
+BORDERS = [offset for border in (1, 2, 4) for offset in (border * TIB - GIB, border * TIB)]
+MARKS = {offset: f"mark at {offset}".encode() for offset in (*BORDERS, SIZE - 512)}
 
 
 @clusters.stored

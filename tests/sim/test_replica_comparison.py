@@ -36,12 +36,13 @@ def upgraded(*, lacking=""):
         lower = replica(world, lacking, DISK).lower
         lower.copy_from({}, TIB, lower.size)
         lower.blocks = {chunk: block for chunk, block in lower.blocks.items() if chunk * lower.pool.chunk_size < TIB}
-
-    def forget(root):
-        pool_disks.write(root, pool_disks.read(cib.read_records(root))[DISK].replace(is_made_whole=False))
-
-    edit_cib(world, forget)
+    edit_cib(world, forget_origin)
     return world
+
+
+def forget_origin(root):
+    """Give the disk the record that 0.4.0 writes."""
+    pool_disks.write(root, pool_disks.read(cib.read_records(root))[DISK].replace(is_made_whole=False))
 
 
 def let_timer_run(world, days=0):
@@ -98,11 +99,20 @@ def test_an_empty_replica_is_found_and_filled_without_a_command():
 
 
 @pytest.mark.forged("a replica lacks data")
+def test_a_small_disk_gets_its_end_without_a_command():
+    world = timers.stop(pair("guest"), TIMER)
+    last = replica(world, "n1", DISK).size - 512
+    spoil(world, "n1", last, data=b"second GPT")
+    edit_cib(world, forget_origin)
+    assert replica(let_timer_run(world), "n2", DISK).lower.records[last] == b"second GPT"
+
+
+@pytest.mark.forged("a replica lacks data")
 def test_a_guest_on_the_empty_replica_overwrites_nothing_and_a_person_chooses():
     world = let_timer_run(upgraded(lacking="n1"))
     write(world, 3 * TIB, b"since")
     ((level, said),) = find_points(world)
-    assert (level, "n1 has zeros in place of 20 KiB of data" in said) == ("bad", True)
+    assert (level, "n1 has zeros in place of 24 KiB of data" in said) == ("bad", True)
     lose(world, "n2")
     bring_back(world, "n2")
     assert (read_marks(world, "n1"), read_marks(world, "n2")) == (BELOW, MARKS)

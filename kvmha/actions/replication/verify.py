@@ -164,7 +164,7 @@ def _store(host: Host, comparison: Comparison, disk: PoolDisk | None, last: Repl
     if not comparison.trouble:
         store_result(host, comparison.resource, comparison.found.replace(at=now))
     # A lost peer has a line of its own in the status, and its return lets the timer begin again.
-    elif not replica_comparison.is_suspect(disk, last) and not plan_comparison(host, comparison.resource).trouble:
+    elif not replica_comparison.is_unproven(disk, last) and not plan_comparison(host, comparison.resource).trouble:
         failed = (last or ReplicaComparison()).replace(failed_at=now, trouble=comparison.trouble)
         store_result(host, comparison.resource, failed)
 

@@ -68,9 +68,10 @@ def _list_due(host: Host) -> list[str]:
     live = cib.query_document(host).records
     disks = pool_disks.read(live)
     last = comparisons.read(live)
-    suspects = [name for name in names if replica_comparison.is_suspect(disks.get(name), last.get(name))]
-    if suspects or host.now() < AFTER_BOOT_S:
-        return suspects
+    unproven = [name for name in names if replica_comparison.is_unproven(disks.get(name), last.get(name))]
+    if unproven or host.now() < AFTER_BOOT_S:
+        # The guests of the large ones wait for it to migrate.
+        return sorted(unproven, key=lambda name: not replica_comparison.is_suspect(disks[name], None))
     return [name for name in names if replica_comparison.is_due(last.get(name), host.wall_clock())]
 
 

@@ -114,9 +114,20 @@ def run_cp(call):
 
 def run_dd(call):
     operands = dict(word.split("=") for word in call.argv[1:])
-    if set(operands) - {"of", "conv", "status"}:
+    names = set(operands) - {"conv", "status", "iflag", "oflag"}
+    if names == {"if", "bs", "skip", "count"}:
+        with open(call.path(operands["if"]), "rb", buffering=0) as device:
+            device.seek(int(operands["skip"]) * int(operands["bs"]))
+            return decode(device.read(int(operands["count"]) * int(operands["bs"])))
+    if names == {"of", "bs", "seek"}:
+        with open(call.path(operands["of"]), "r+b", buffering=0) as device:
+            device.seek(int(operands["seek"]) * int(operands["bs"]))
+            device.write(encode(call.read()))
+    elif names == {"of"}:
+        write_text(call.path(operands["of"]), call.read(), os.O_TRUNC, 0o666 & ~call.umask)
+    else:
         raise NotPlayed(" ".join(call.argv))
-    write_text(call.path(operands["of"]), call.read(), os.O_TRUNC, 0o666 & ~call.umask)
+    return None
 
 
 def run_touch(call):

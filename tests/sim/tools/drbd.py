@@ -178,6 +178,7 @@ def _attach(replica, resource):
     size = metadata.size or replica.capacity
     if not metadata.size:
         metadata.bitmap.add(0, size)
+    metadata.bitmap.lose_last_word(size)
     disk = INCONSISTENT if not metadata.is_consistent else CONSISTENT if metadata.was_up_to_date else OUTDATED
     if disk == CONSISTENT and (metadata.is_peer_outdated or replica.fencing == "dont-care"):
         disk = UP_TO_DATE

@@ -8,8 +8,9 @@ NEW = 4
 RESYNC_STEP = 1 << 48
 """What each resynchronisation adds to the generation from which the bitmap counts."""
 
-# Bytes for a bit of the bitmap, and for an entry of the activity log.
+# Bytes for a bit and a word of the bitmap, and for an entry of the activity log.
 BIT = 4096
+WORD = 64 * BIT
 EXTENT = 4 << 20
 
 SPLIT_BRAIN = "split brain"
@@ -33,6 +34,11 @@ class Bitmap:
         touched = [each for each in self.ranges if each[0] <= end and start <= each[1]]
         merged = min([start, *(each[0] for each in touched)]), max([end, *(each[1] for each in touched)])
         self.ranges = sorted([merged, *(each for each in self.ranges if each not in touched)])
+
+    def lose_last_word(self, size):
+        """Do what the kernel does to a bitmap of whole words when it reads it (bm_count_bits in drbd_bitmap.c)."""
+        if size % WORD == 0:
+            self.ranges = [(start, min(end, size - WORD)) for start, end in self.ranges if start < size - WORD]
 
     def take(self, size):
         """Clear about so many bytes at the beginning, and return their ranges."""

@@ -5,13 +5,12 @@ from __future__ import annotations
 import re
 
 from tests.sim.programs import Exit, NotPlayed, program
-from tests.sim.tools.drbd_metadata import BIT, Metadata
+from tests.sim.tools.drbd_metadata import BIT, WORD, Metadata
 
 BITMAP_OFFSET = 36_864
 
 BYTE = 8 * BIT
-WORD = 64 * BIT
-"""Bytes of the disk for a byte of the bitmap, and for a word."""
+"""Bytes of the disk for a byte of the bitmap."""
 
 
 @program("drbdmeta")
