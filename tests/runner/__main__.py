@@ -40,7 +40,7 @@ def choose_plans(options):
         return {"changed": plans.plan_changed(files, touched)}
     if options.ci:
         return {f"ci-seed-{SEED}": plans.plan_ci(files)}
-    return {"default": plans.plan_default(files)}
+    return {"default": plans.plan_default()}
 
 
 def choose_release_parts(named, files):

@@ -34,6 +34,12 @@ SYSTEM_FOLDERS = tuple(
 SHARES = {ROOTLESS: "80+2", SYSTEM: "20+1", CONTAINERS: "3+1"}
 """How many ordinary and slow tests of each kind have their turn in a run of CI."""
 
+OLDEST_PYTHON = "3.9"
+"""That of RHEL 9. The quick tests run on that of .python-version, and all others on Debian's, for its bindings."""
+
+OLDEST_PYTHON_SHARE = "1000+0"
+"""How many quick tests have their turn on it in a run of CI. All their files are imported."""
+
 IN_A_NODE = (
     "tests/contract/test_aborted_migrations.py",
     "tests/contract/test_adopt_drbd.py",
@@ -119,7 +125,8 @@ def make_stages(files, marks, *, prefix="", may_be_empty=True, options=()):
             *LOWER_PRIORITY,
             "./dev",
             "test",
-            "--quick",
+            "--python",
+            "debian",
             *options,
             "-m",
             f"{marks} and not in_node and not system",
@@ -135,6 +142,17 @@ def make_stages(files, marks, *, prefix="", may_be_empty=True, options=()):
     }
 
 
+def make_quick_stage(name, *options):
+    """Return a stage of the quick tests. It names no files: some can only be imported with Debian's libraries."""
+    argv = (*LOWER_PRIORITY, "./dev", "test", *options, "-m", "quick and not in_node and not system", "--strict-skips")
+    return Stage(name, argv, is_unprivileged=True)
+
+
+def make_python_stage(version):
+    """Return the stage that sets up a Python. It writes into .venv, so no unprivileged stage may begin beside it."""
+    return Stage(f"python-{version}", (*LOWER_PRIORITY, "./dev", "python", version))
+
+
 def list_stages(plan):
     """Return the stages of a plan."""
     return [stage for step in plan for queue in step for stage in queue]
@@ -145,15 +163,15 @@ def list_paths(stage):
     return [word for word in stage.argv if word.startswith("tests/")]
 
 
-def plan_default(files):
+def plan_default():
     """Return the run of ./dev test. Its lab waits most of the time, while the other stages compute."""
-    quick = make_stages(files, "quick", may_be_empty=False)[ROOTLESS]
+    quick = make_quick_stage("quick", "--quick")
     story = make_stages([MAIN_STORY], ORDINARY, may_be_empty=False)[CONTAINERS]
-    return [[[IMAGE], [PACKAGE, replace(story, name="main-story"), LINT], [replace(quick, name="quick")]]]
+    return [[[IMAGE], [PACKAGE, replace(story, name="main-story"), LINT], [quick]]]
 
 
 def plan_ci(files):
-    """Return the default run, the share of the tests that take turns, and the pair on DRBD.
+    """Return the default run, the shares of the tests that take turns and of the oldest Python, and the pair on DRBD.
 
     The pair runs alone: beside the rest its nodes get so little of two processors that they may fence each other.
     """
@@ -162,9 +180,11 @@ def plan_ci(files):
     for kind, counts in SHARES.items():
         options = ("-p", "tests.runner.share", f"--share={counts}", "--verbose")
         shares[kind] = make_stages(in_turns, IN_TURNS, prefix="share-", may_be_empty=False, options=options)[kind]
+    options = ("--python", OLDEST_PYTHON, "-p", "tests.runner.share", f"--share={OLDEST_PYTHON_SHARE}")
+    on_oldest = [make_python_stage(OLDEST_PYTHON), make_quick_stage(f"share-{OLDEST_PYTHON}", *options)]
     return [
-        *plan_default(files),
-        [[shares[CONTAINERS]], [shares[ROOTLESS]], [shares[SYSTEM], IMAGE_13]],
+        *plan_default(),
+        [[shares[CONTAINERS]], [shares[ROOTLESS], *on_oldest], [shares[SYSTEM], IMAGE_13]],
         [[make_stages(files, ORDINARY, may_be_empty=False)[DRBD]]],
     ]
 
@@ -183,11 +203,11 @@ def plan_rootless(files):
 def plan_changed(files, touched):
     """Return the default run; after a change also the simulated stories, and all other tests of the touched files."""
     if not touched:
-        return plan_default(files)
+        return plan_default()
     others = [file for file in files if file not in touched]
     stories = make_stages(others, f"not quick and {ORDINARY}", prefix="other-")[ROOTLESS]
     touched = [file for file in touched if file != MAIN_STORY]
-    return [*plan_default(files), [[stories]], *_arrange(touched, IN_TURNS, "changed-")]
+    return [*plan_default(), [[stories]], *_arrange(touched, IN_TURNS, "changed-")]
 
 
 def plan_all(files):
@@ -197,10 +217,13 @@ def plan_all(files):
 
 
 def plan_python(version):
-    """Return the run of the quick tests on another Python."""
-    install = Stage("python", ("./dev", "python", version))
-    argv = ("./dev", "test", "--python", version, "--strict-skips", "-m", "quick and not in_node and not system")
-    return [[[install, Stage("quick", argv, is_unprivileged=True)]]]
+    """Return the run of the quick tests on a Python; on the oldest also mypy, as mypy 2 cannot check for it."""
+    stages = [make_python_stage(version), make_quick_stage("quick", "--python", version)]
+    if version == OLDEST_PYTHON:
+        # Lint's mypy judges which comments are needless.
+        mypy = ("-m", "mypy", f"--python-version={version}", "--no-warn-unused-ignores")
+        stages.append(Stage("types", (f".venv/python-{version}/bin/python", *mypy)))
+    return [[stages]]
 
 
 def plan_debian_testing():

@@ -34,11 +34,8 @@ STORIES = {
 
 DEBIAN_TESTING = "debian-testing"
 
-PYTHONS = {f"python-{version}": version for version in ("3.9", "3.12", "3.13", "3.14", "3.15")}
-"""The parts with the quick tests on other Pythons. On 3.11, that of Debian 12, they are in ``simulation``.
-
-3.10 does not fit into the four hours, and no supported system has it: ./dev test --python 3.10 runs it.
-"""
+PYTHONS = {f"python-{version}": version for version in (plans.OLDEST_PYTHON, "3.15")}
+"""The parts with the quick tests on the oldest and the newest Python. The labs have 3.11 and 3.13."""
 
 ON_VAGRANT = {
     "vagrant": ("tests/lab/drbd/test_vagrant_drill.py", "tests/lab/drbd/test_under_kvm.py"),

@@ -29,7 +29,7 @@ ERROR_LINE = re.compile(r"^(?:E | +\| (?! ))\s*\S.*", re.MULTILINE)
 """The text of an exception, as pytest prints it alone or in a group."""
 MOST_ERROR_LINES = 30
 
-LEFT_BEHIND = ("build", "dist", ".hypothesis", ".mypy_cache", ".pytest_cache", ".ruff_cache")
+LEFT_BEHIND = ("build", "dist", "node_modules", ".hypothesis", ".mypy_cache", ".pytest_cache", ".ruff_cache")
 
 
 @dataclass(frozen=True)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import ast
+import re
 import subprocess
 from collections import Counter
 
 import pytest
 
-from tests.runner import changes, parts, plans, seconds
+from tests.guards.catalogue import read_guards
+from tests.runner import changes, parts, plans, seconds, tiers
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +24,7 @@ def list_work(plan):
     for stage in plans.list_stages(plan):
         if stage.name.startswith("debian-13"):
             work["debian-13", stage.name] += 1
-        elif "--strict-skips" in stage.argv:
+        elif plans.list_paths(stage):
             at = stage.argv.index("--strict-skips")
             work.update((file, stage.argv[at - 1]) for file in stage.argv[at + 1 :])
         elif stage not in (plans.IMAGE, plans.PACKAGE):
@@ -57,14 +59,26 @@ def test_one_part_has_the_stories_on_debian_13_and_the_backups_with_its_restic(c
     assert [path for path in paths if not (checkout / path).exists()] == []
 
 
-def test_the_default_run_has_the_quick_tests_lint_and_one_lab(files):
-    rootless = [file for file in files if plans.kind_of(file) == plans.ROOTLESS]
-    assert {file for file, _marks in list_work(plans.plan_default(files))} == {*rootless, plans.MAIN_STORY, "lint"}
+def test_the_default_run_has_the_quick_tests_lint_and_one_lab():
+    assert {file for file, _marks in list_work(plans.plan_default())} == {"quick", plans.MAIN_STORY, "lint"}
+
+
+def test_the_folders_that_dev_gives_to_the_quick_run_have_all_quick_tests(checkout):
+    folders = re.search(r"set -- ((?:tests/\w+ )+)", (checkout / "dev").read_text())[1].split()
+    named = (*tiers.FOLDERS, *tiers.SIMULATED, *(test for guard in read_guards() for test in guard.test_ids))
+    assert [test for test in named if not test.startswith(tuple(folders))] == []
+
+
+def test_ci_runs_a_share_on_the_oldest_python_and_copies_no_checkout_while_that_is_set_up(files):
+    _first, shares, _pair = plans.plan_ci(files)
+    [(*_, install, share)] = [queue for queue in shares if any(stage.is_unprivileged for stage in queue)]
+    assert install.argv[-2:] == ("python", "3.9")
+    assert "./dev test --python 3.9 -p tests.runner.share " in " ".join(share.argv)
 
 
 def test_ci_begins_with_the_default_run_and_draws_from_each_file_that_bears_others_beside_it(files):
     first, shares, pair = plans.plan_ci(files)
-    assert [first] == plans.plan_default(files)
+    assert [first] == plans.plan_default()
     assert set(files) - {file for file, _marks in list_work([first, shares, pair])} == set(plans.ALONE)
     assert ("tests/lab/drbd/test_getting_started_pair.py", plans.ORDINARY) in list_work([pair])
 
@@ -133,7 +147,7 @@ def test_a_change_brings_the_tests_of_its_innermost_folder_and_itself(files):
         "tests/lab/test_adopt.py",
         "tests/lab/test_pcs_cluster.py",
     ]
-    assert plans.plan_changed(files, []) == plans.plan_default(files)
+    assert plans.plan_changed(files, []) == plans.plan_default()
     work = list_work(plans.plan_changed(files, ["tests/lab/test_adopt.py"])[1:])
     assert ("tests/lab/test_adopt.py", plans.IN_TURNS) in work
     assert "tests/sim/test_adopt.py" in {file for file, _marks in work}

@@ -53,12 +53,14 @@ def test_no_result_stands_after_a_failure_or_from_another_history(tested, checko
     assert list_due(tested, checkout) == ["pair"]
 
 
-def test_each_python_that_the_package_accepts_has_its_part_but_3_10(checkout):
-    oldest = re.search(r"python_requires = >=3\.(\d+)", (checkout / "setup.cfg").read_text())
-    assert {*release.PYTHONS.values(), "3.10", "3.11"} == {f"3.{minor}" for minor in range(int(oldest[1]), 16)}
-    install, quick = plans.list_stages(release.plan_part("python-3.9", []))
-    assert (install.argv, install.is_unprivileged) == (("./dev", "python", "3.9"), False)
-    assert (quick.argv[:4], quick.is_unprivileged) == (("./dev", "test", "--python", "3.9"), True)
+def test_the_oldest_python_that_the_package_accepts_and_that_of_development_have_their_parts(checkout):
+    oldest = re.search(r"python_requires = >=(\S+)", (checkout / "setup.cfg").read_text())[1]
+    assert [*release.PYTHONS.values()] == [oldest, (checkout / ".python-version").read_text().strip()]
+    install, quick, types = plans.list_stages(release.plan_part("python-3.9", []))
+    assert (install.argv[-3:], install.is_unprivileged) == (("./dev", "python", "3.9"), False)
+    assert "./dev test --python 3.9 " in " ".join(quick.argv)
+    assert quick.is_unprivileged
+    assert {"mypy", "--python-version=3.9"} <= {*types.argv}
 
 
 def test_the_main_story_runs_on_debian_testing():
