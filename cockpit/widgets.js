@@ -85,7 +85,7 @@ export function menu(label, listItems) {
     const list = el("div", {role: "menu", hidden: true});
     const toggle = el("button", {
         type: "button", class: "plain", "aria-label": label, "aria-haspopup": "menu", "aria-expanded": "false",
-        click: () => setOpen(list.hidden),
+        click: () => setOpen(Boolean(list.hidden)),
     }, "⋮");
     /** @param {boolean} isOpen */
     function setOpen(isOpen) {

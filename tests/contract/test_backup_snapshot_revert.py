@@ -12,6 +12,8 @@ from kvmha.resources.virtual_domain import libvirt_hook
 from tests import private_libvirt
 from tests.contract.test_backup_job import HOST, PART, base_of, bitmaps, read
 
+pytestmark = pytest.mark.system
+
 CHECKOUT = Path(__file__).parents[2]
 
 

@@ -75,6 +75,11 @@ def open_source(source: str) -> Callable[[int, int], bytes]:
     return read
 
 
+def open_bytes(data: bytes) -> Callable[[int, int], bytes]:
+    """Return the function that reads from these bytes."""
+    return lambda size, offset: data[offset : offset + size]
+
+
 class PieceFileSystem(pyfuse3.Operations):  # type: ignore[misc]
     """The nodes by their inode, which is their place in the list."""
 
@@ -91,7 +96,7 @@ class PieceFileSystem(pyfuse3.Operations):  # type: ignore[misc]
             node.zeros = order["zeros"][source]
         for path, content, stamp in order["files"]:
             data = bytes.fromhex(content)
-            self._add(path, len(data), stamp).read = lambda size, offset, data=data: data[offset : offset + size]
+            self._add(path, len(data), stamp).read = open_bytes(data)
 
     def _add(self, path: str, size: int, stamp: int) -> Node:
         *folders, name = path.encode().split(b"/")

@@ -198,7 +198,8 @@ class SnapshotRestore:
 
     def plan(self) -> dict[str, int]:
         """Return by target the bytes that ``run`` would write at most. Raises UserError if a pool lacks the room."""
-        with self._open_sources() if self._note else contextlib.nullcontext({}) as sources:
+        with contextlib.ExitStack() as stack:
+            sources = stack.enter_context(self._open_sources()) if self._note else {}
             return {**self._measure(sources), **self._image_sizes}
 
     def run(
