@@ -101,4 +101,5 @@ def test_a_dump_of_drbdadm():
     assert resource.option("net", "fencing") == "resource-and-stonith"
     assert resource.option("handlers", "fence-peer") == "/usr/lib/kvmha/drbd-fence-peer"
     written = (Path(__file__).parents[1] / "unit/cluster/check/drbd/drbd.conf").read_text()
-    assert drbd_conf.parse(written)[0].sections == resource.sections
+    # The recorded node had no secret.
+    assert drbd_conf.parse(written.replace("cram-hmac-alg sha256;", ""))[0].sections == resource.sections

@@ -15,6 +15,7 @@ from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.cluster.state import node_processors
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes import own_name
 from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import CLUSTER, describe_cpu, describe_lacks, find_chipset
 from kvmha.remedy import about, advise, with_remedy
@@ -38,7 +39,7 @@ def list_kvm_objections(store: GuestStore, name: str, xml: str) -> list[str]:
     """Return what speaks against a definition that this node has made without KVM."""
     if not is_emulated(xml):
         return []
-    problem = f"would be emulated, and many times slower on every node, as {store.host.name()} has no KVM"
+    problem = f"would be emulated, and many times slower on every node, as {own_name(store.host)} has no KVM"
     return [f"{name}: {problem} (switch on VT-x or AMD-V in its firmware, or use another node)"]
 
 

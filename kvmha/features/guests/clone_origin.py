@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 
     from kvmha.actions.guest_config.guest_store import GuestStore
     from kvmha.tools.domain.disks import Disk
+    from kvmha.tools.libvirt import Libvirt
 
 PAUSE_LIMITS_S = (15, 45, 120)
 """For each attempt, the seconds after which a paused guest goes on whatever happens."""
@@ -86,9 +87,13 @@ class Origin:
             raise self.error("is starting, stopping or migrating: wait for the end of that")
         return seen.nodes[0] if seen.nodes else ""
 
-    def _connect(self, node: str) -> GuestBackup:
-        deadline = self.host.now() + TIMEOUT_S
+    def _connect(self, node: str) -> Libvirt:
         uri = libvirt_access.node_uri(self.host, self.params, node)
+        return libvirt_access.connect(self.host, uri, timeout=TIMEOUT_S)
+
+    def _connect_to_freeze(self) -> GuestBackup:
+        deadline = self.host.now() + TIMEOUT_S
+        uri = libvirt_access.node_uri(self.host, self.params, self.node)
         return GuestBackup(self.host, uri, lambda: max(deadline - self.host.now(), 0.0))
 
     def _check_running(self) -> None:
@@ -110,7 +115,7 @@ class Origin:
 
     def can_freeze(self) -> bool:
         """Tell whether the guest agent of the running guest may be asked to freeze its file systems, and can answer."""
-        libvirt = self._connect(self.node)
+        libvirt = self._connect_to_freeze()
         domain = libvirt.domain(self.identity) if self._may_freeze else None
         return domain is not None and domain.seen.state == "running" and freeze.has_agent(libvirt, self.identity)
 
@@ -184,7 +189,7 @@ class Origin:
         try:
             if thaw_unit:
                 with contextlib.suppress(LibvirtError):
-                    self.was_frozen = self._connect(node).freeze(guest) > 0
+                    self.was_frozen = self._connect_to_freeze().freeze(guest) > 0
             # QEMU answers once all that the guest has written is on its disks.
             self._connect(node).suspend(guest)
             yield has_stayed
@@ -206,7 +211,7 @@ class Origin:
     def _thaw(self) -> None:
         """Thaw the guest, or leave that to its node. The freeze counts only if it has lasted until now."""
         try:
-            thawed = self._connect(self.node).thaw(self.identity) if self.node else 0
+            thawed = self._connect_to_freeze().thaw(self.identity) if self.node else 0
         except LibvirtError:
             thawed = 0
             self._thaw_later(0)

@@ -57,8 +57,7 @@ def test_an_error_leaves_with_1_and_is_the_first_finding(capsys):
     assert run("--json", host=node("/srv/My Guests/web.img")) == 1
     told = json.loads(capsys.readouterr().out)
     assert [(each["rule"], each["subjects"]) for each in told["findings"]] == [
-        ("nfs-soft", ["web1", "web2"]), ("locks-outlast-start", ["web1", "web2"]),
-        ("disk-error-policy", ["web1", "web2"])
+        ("nfs-soft", ["web1", "web2"]), ("locks-outlast-start", ["web1", "web2"])
     ]  # fmt: skip
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
+from kvmha.policy.guest_state import RESUMED_FILE
 from kvmha.storage import definition_copies, left_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
@@ -318,5 +319,5 @@ def test_a_healthy_monitor_looks_for_one_file_more_and_starts_nothing(host, star
         return files["read_bytes"], files["exists"]
 
     ran = len(host.ran)
-    assert files_of(given) == (files_of({"domain": "web1"})[0], looked_for)
+    assert files_of(given) == (files_of({"domain": "web1"})[0], [f"/run/kvmha/{RESUMED_FILE}/web1", *looked_for])
     assert len(host.ran) == ran

@@ -10,7 +10,7 @@ from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain import VirtualDomain, start_wait
-from kvmha.tools.pacemaker import cib, crm_mon
+from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from kvmha.tools.pacemaker.cib import editor, kept_stopped, target_role
 from tests.fakes import REFUSES
 from tests.unit.fixed_cib import format_status
@@ -227,6 +227,7 @@ def test_the_time_to_boot_counts_from_the_resume(world):
     world.host.after(250.0, world.answer)
     world.watch()
     world.host.commands[OWN_PROBE,] = (1, "", "refused")
+    world.host.commands[crm_attribute.read_property_argv("kvmha-answered-web1")] = (crm_attribute.NO_SUCH, "", "")
     for seconds, code in ((290.0, codes.SUCCESS), (20.0, codes.DEGRADED)):
         world.host.sleep(seconds)
         assert world.monitor(level=20, monitor_scripts=OWN_PROBE) == code
