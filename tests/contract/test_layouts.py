@@ -47,7 +47,10 @@ TRUE_OF_ALL = {
 """Warnings and notes about defaults that no layout has changed."""
 
 DRBD_CONF = """resource r{number} {{
-    net {{ protocol C; verify-alg sha1; after-sb-0pri discard-zero-changes; after-sb-1pri discard-secondary; {two} }}
+    net {{
+        protocol C; verify-alg sha1; cram-hmac-alg sha256;
+        after-sb-0pri discard-zero-changes; after-sb-1pri discard-secondary; {two}
+    }}
     disk {{ fencing {fencing}; }}
     handlers {{
         fence-peer /usr/lib/drbd/crm-fence-peer.sh;
