@@ -1915,10 +1915,18 @@ restore-undo-needed:
 restore-genid:
   harm: a domain controller does not learn that it was set back
   file: actions/guest_config/generation_id.py
-  text: 'cib.apply_edit(host, edit)'
+  text: 'cib.apply_edit(host, edit if params.get("definition") else record)'
   instead: 'pass'
   tests:
     - sim/test_undone_restores.py::test_each_restore_renews_the_generation_id
+
+restore-genid-of-a-file:
+  harm: a domain controller whose definition is a user's file does not learn that it was set back
+  file: resources/virtual_domain/start_definition.py
+  text: '_renew_genid(agent, xml)))'
+  instead: 'xml))'
+  tests:
+    - sim/test_undone_restores.py::test_a_guest_of_a_file_starts_with_a_new_generation_id_and_the_file_stays
 
 snapshot-disks-changed:
   harm: snapshot restore overwrites a disk that is not the snapshot's

@@ -11,6 +11,7 @@ from kvmha.policy.disk_snapshots import UNDO_KEPT_S
 from kvmha.tools.domain.moved_definition import read_genid
 from kvmha.tools.pacemaker.cib import undo_snapshots
 from tests.sim import clusters, faults, invariants
+from tests.sim.guest_stories import edit_cib
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.moments import held
 from tests.sim.pair import fill_pool, snapshots
@@ -196,6 +197,30 @@ def test_each_restore_renews_the_generation_id():
     run(world, "guest set db1 memory=512", BACKUP, "guest undo db1")
     assert devices.is_defined_with("db1", 1024)(world)
     assert read_genid(read()) not in ("", last), "guest undo has brought an old one back"
+
+
+def test_a_guest_of_a_file_starts_with_a_new_generation_id_and_the_file_stays():
+    world = allowed(backups.without_backup())
+    first = "11111111-2222-4333-8444-555555555555"
+    xml = world.kvmha("n1", "guest show db1 --xml", rc=0).out.replace("</uuid>", f"</uuid><genid>{first}</genid>", 1)
+    path = f"{clusters.SHARED}/db1.xml"
+    world.nodes["n1"].files.put(path, xml)
+
+    def use_file(root):
+        (param,) = root.iterfind(".//primitive[@id='db1']//nvpair[@name='definition']")
+        param.attrib.update({"name": "config", "value": path})
+        param.getparent().remove(param.getparent().find("nvpair[@name='domain']"))
+
+    run(world, "guest stop db1")
+    edit_cib(world, use_file)
+    run(world, "backup run db1")
+    seen = []
+    for lines in ((), (BACKUP,), (), (BACKUP,)):
+        run(world, *lines, "guest start db1")
+        seen.append(devices.find_qemu(world, "db1").definition.findtext("genid"))
+        run(world, "guest stop db1")
+    assert first == seen[0] != seen[1] == seen[2] != seen[3] != first
+    assert world.nodes["n1"].files.read(path).decode() == xml
 
 
 def test_a_new_guest_gets_a_generation_id():

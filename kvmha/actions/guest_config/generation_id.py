@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config.change import read_definitions
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
-from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import moved_definition
+from kvmha.tools.domain.moved_definition import GENIDS
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import guest_definitions
+from kvmha.tools.pacemaker.cib import guest_definitions, own_properties
 
 if TYPE_CHECKING:
     from kvmha.actions.guest_config.guest_store import ChangeOptions
@@ -26,14 +26,15 @@ def renew(host: Host, guest: str, options: ChangeOptions) -> None:
     """Give a guest that has a fixed generation id a new one, for its next start. Raises CommandError, UserError."""
     document = cib.query_document(host)
     params = find_params(document, guest)
-    if not moved_definition.read_genid(read_definition(host, document, guest)):
-        return
-    if not params.get("definition"):
-        problem = about(guest, "its <genid> is not renewed, as its definition is a file of yours")
-        options.warn(with_remedy(problem, "change it there", advise(f"kvmha guest add {guest}", "takes it over")))
+    old = moved_definition.read_genid(read_definition(host, document, guest))
+    if not old:
         return
     genid = str(uuid.UUID(bytes=secrets.token_bytes(16), version=4))
     author = options.author
+
+    def record(root: Element) -> None:
+        renewed = own_properties.read(cib.read_records(root), GENIDS)
+        own_properties.write(root, GENIDS, {**renewed, moved_definition.name_genid_property(old): genid})
 
     def edit(root: Element) -> None:
         stored = read_definitions(root)
@@ -47,4 +48,5 @@ def renew(host: Host, guest: str, options: ChangeOptions) -> None:
         )
         guest_definitions.write(root, stored)
 
-    cib.apply_edit(host, edit)
+    # A user's own definition stays as it is.
+    cib.apply_edit(host, edit if params.get("definition") else record)

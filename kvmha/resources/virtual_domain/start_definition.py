@@ -1,5 +1,5 @@
 """What a start adds to a guest's definition, for this run only: the images below an overlay, lasting owners, a pause
-at a disk's errors, and I/O by threads on DRBD.
+at a disk's errors, I/O by threads on DRBD, and the generation id that a restore has renewed.
 
 AppArmor's helper may read images only in some folders or with some endings, and allows QEMU no more than it has found;
 so the chain is written out. So is its end where a server refuses an image to root: the helper would try as another
@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import functools
 
+from kvmha.host import CommandError
 from kvmha.storage import guest_user
 from kvmha.storage.disks import find_disks, find_drbd_minor, find_written_disks
 from kvmha.tools.domain import error_policy
@@ -34,7 +35,7 @@ LIMIT = 20.0
 
 def complete(agent: VirtualDomain, xml: str) -> str:
     """Return the definition to start from; what cannot be found out is left to libvirt."""
-    xml = _avoid_native_io(agent, error_policy.with_stop(xml))
+    xml = _avoid_native_io(agent, error_policy.with_stop(_renew_genid(agent, xml)))
     disks = [
         each
         for each in find_written_disks(agent.host, xml)
@@ -56,6 +57,22 @@ def complete(agent: VirtualDomain, xml: str) -> str:
             chains[disk.target] = answer[0]
         owned += [disk.target] if answer[1] else []
     return disk_sources.complete_disks(xml, chains, owned)
+
+
+def _renew_genid(agent: VirtualDomain, xml: str) -> str:
+    """Return a user's own definition with the id of its last restore. One that the cluster keeps has that already."""
+    if "</genid>" not in xml or agent.param("definition"):
+        return xml
+    from kvmha.tools.domain import moved_definition
+    from kvmha.tools.pacemaker import crm_attribute
+
+    name = moved_definition.name_genid_property(moved_definition.read_genid(xml))
+    try:
+        genid = crm_attribute.read_property(agent.host, name, timeout=min(LIMIT, agent.time_left() / 4))
+    except CommandError as error:
+        agent.report.log(f"its <genid> may be outdated, as the cluster does not answer: {error}", warning=True)
+        return xml
+    return moved_definition.with_genid(xml, genid) if genid else xml
 
 
 def _avoid_native_io(agent: VirtualDomain, xml: str) -> str:
