@@ -149,6 +149,9 @@ def test_the_status_has_the_age_of_the_comparison_and_says_when_it_is_overdue():
     world = let_timer_run(pair("guest"), days=1)
     ((level, said),) = find_points(world)
     assert (level, said.startswith("2 disks, the longest ago ")) == ("well", True)
+    assert "kvmha-compar" not in world.kvmha("n1", "cluster diff /root/cluster.yaml", rc=0).out
+    run(world, "cluster apply /root/cluster.yaml")
+    assert [level for level, _said in find_points(world)] == ["well"]
     timers.stop(world, TIMER).skip_time(61 * DAY_S)
     assert [level for level, _said in find_points(world)] == ["reduced", "reduced"]
     assert [level for level, _said in find_points(let_timer_run(world))] == ["well"]
