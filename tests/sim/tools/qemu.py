@@ -254,6 +254,9 @@ class Qemu:
         try:
             disk.image.write(offset, data)
         except images.ImageError:
+            if offset + len(data) > disk.image.size:
+                # The device refuses that itself, and asks no error policy (virtio_blk_sect_range_ok).
+                return False
             return self._fail_write(errno.EIO, target, offset, data)
         if disk.mirror:
             disk.mirror.write(offset, data)
