@@ -13,6 +13,7 @@ from collections import Counter
 import kvmha.cli.status  # noqa: F401
 from kvmha.actions.command_frame import unfinished
 from kvmha.cli import main
+from kvmha.policy.stopped_resources import NOT_STARTED
 from kvmha.remedy import Remedy, remedies_of
 from kvmha.tools.pacemaker import cib
 from tests.sim import invariants, recovery
@@ -226,6 +227,9 @@ def type_remedy(world, remedy, printed_on):
     if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
         # Quorum is back, and the guest rightly waits for the rest of its adoption.
         return done
+    if done.rc == 1 and "--without" in remedy.words and _lacks_only_moved_disks(world, node, done):
+        # Quorum is back, and a guest rightly waits for the dead node that has its only current disk.
+        return done
     if done.rc == 1 and "--without" in remedy.words and (further := remedies_of(done.out)):
         if not further[0].condition:
             # It has done its part, and names what is left.
@@ -235,6 +239,15 @@ def type_remedy(world, remedy, printed_on):
     if done.rc == REFUSED or (done.rc and not _only_shows(remedy)):
         raise Violation(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
     return done
+
+
+def _lacks_only_moved_disks(world, node, done):
+    """Tell whether each guest that has not started has a disk that this node has handed over to one that is off."""
+    off = [name for name, each in world.nodes.items() if not each.is_up]
+    files = (path.rpartition("/")[2] for path, _entry in world.nodes[node].files.walk("/var/lib/libvirt/images"))
+    moved = [file for file in files if any(f".moved-to-{name}-" in file for name in off)]
+    failures = [line for line in done.out.splitlines() if NOT_STARTED in line]
+    return bool(failures) and all(any(file in line for file in moved) for line in failures)
 
 
 def _list_behind_cut_line(world, node):
