@@ -1923,8 +1923,8 @@ restore-genid:
 restore-genid-of-a-file:
   harm: a domain controller whose definition is a user's file does not learn that it was set back
   file: resources/virtual_domain/start_definition.py
-  text: '_renew_genid(agent, xml)))'
-  instead: 'xml))'
+  text: 'xml = _renew_genid(agent, xml)'
+  instead: 'pass'
   tests:
     - sim/test_undone_restores.py::test_a_guest_of_a_file_starts_with_a_new_generation_id_and_the_file_stays
 

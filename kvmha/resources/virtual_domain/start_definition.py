@@ -35,7 +35,8 @@ LIMIT = 20.0
 
 def complete(agent: VirtualDomain, xml: str) -> str:
     """Return the definition to start from; what cannot be found out is left to libvirt."""
-    xml = _avoid_native_io(agent, error_policy.with_stop(_renew_genid(agent, xml)))
+    xml = _renew_genid(agent, xml)
+    xml = _avoid_native_io(agent, error_policy.with_stop(xml))
     disks = [
         each
         for each in find_written_disks(agent.host, xml)
