@@ -134,8 +134,10 @@ def test_one_appliance_answers_all_requests_of_the_page(guest, session):
 
     first = {"system": "", "device": "/dev/sda", "file_systems": {"/dev/sda": "ext4"}, "locked": ["/dev/sdb"]}
     assert json.loads(command.stdout.readline()) == first
-    overlay = Path(next(word for word in appliance["cmdline"] if "overlay" in word).split(",")[0].removeprefix("file="))
-    assert any(not folder.stat().st_mode & 0o077 for folder in (overlay.parent, overlay.parent.parent))
+    # libguestfs keeps no writes of its own, and only one user reaches the disks.
+    assert not [word for word in appliance["cmdline"] if "overlay" in word]
+    sockets = [word.split(",")[0].removeprefix("file=nbd:unix:") for word in appliance["cmdline"] if "nbd:" in word]
+    assert [Path(socket).parent.stat().st_mode & 0o077 for socket in sockets] == [0, 0]
     assert [each["name"] for each in ask("list", path="/")["entries"]] == ["etc", "link", "lost+found", "pipe"]
     typed = ask("list", path="/link")
     assert (typed["folder"], [(each["name"], each["size"]) for each in typed["entries"]]) == (
