@@ -9,7 +9,7 @@ asks again, until an act ends it:
     CONSTRAIN   the peer is off, or online and not promoted      ends, once the peer is excluded; the I/O goes on
     WAIT        the peer's state is unknown, or may yet change   asks again
     STEP_DOWN   both are promoted, and the guest is not here     demotes this node, and asks again
-    CLAIM       both are promoted, and the guest is here         excludes the peer, and asks again
+    CLAIM       both are promoted, and the guest has arrived     excludes the peer, and asks again
     FENCE_PEER  both are promoted, and the peer's time is over   excludes the peer, has it fenced, and asks again
 
 To *exclude* a peer is to write a constraint that keeps Pacemaker from promoting it. Both nodes are promoted only during
@@ -59,7 +59,7 @@ class PeerFencingStep(Record):
     """CONSTRAIN: keep the cluster from promoting the peer, then end with ``code``. GIVE_UP: end with ``code``.
 
     After the others the handler looks again. WAIT: nothing. STEP_DOWN: end a QEMU that has no guest, and demote. CLAIM:
-    write the constraint, and call the migration off. FENCE_PEER: write the constraint, and have the peer fenced.
+    write the constraint. FENCE_PEER: write the constraint, and have the peer fenced.
     """
     code: int
     """How to end; for an act that looks again, when the time is over."""
@@ -88,14 +88,14 @@ def decide_peer_fencing(
     was_promoted: bool = False,
     is_connected: bool = False,
     guest: Literal["here", "absent", "sent", "in transit", "unknown"] = "unknown",
-    peer_steps_down: bool = False,
+    is_peer_source: bool = False,
 ) -> PeerFencingStep:
     """Return what to do about a peer that is away: the first row of the table whose state holds.
 
     ``node`` is what the cluster says of the peer, None where no cluster answers. ``excluded`` says that a constraint
     keeps this node itself from promotion for this peer's sake, and ``was_promoted`` that DRBD has asked about a loss,
     not about a promotion. The rest is for two promoted nodes. ``may_shoot`` says that the peer has had its time, and
-    ``peer_steps_down`` that it is known to have this table. ``guest`` is where the migrating guest is:
+    ``is_peer_source`` that it still migrates the guest. ``guest`` is where the migrating guest is:
 
     - here: its memory is on this node, and on no other one as a whole
     - absent: this node has no QEMU for it, or one that was never told to run
@@ -134,9 +134,8 @@ def decide_peer_fencing(
         (guest == "in transit", WAIT, HANDLER_ERROR, "the guest is being handed over, and needs both nodes"),
         (may_shoot, FENCE_PEER, HANDLER_ERROR, f"{name} is promoted as well, and does not step down"),
         (guest == "absent", STEP_DOWN, HANDLER_ERROR, f"{name} is promoted as well, and the guest is not here"),
-        # Such a peer fences this node after 15 s, unless it finds the constraint. Any other target gets none yet: the
-        # guest may still arrive there.
-        (guest == "here" and not peer_steps_down, CLAIM, HANDLER_ERROR, f"{name} is promoted without the guest"),
+        # Only the constraint tells a source that the guest has arrived. A target gets none: the guest may yet do so.
+        (guest == "here" and is_peer_source, CLAIM, HANDLER_ERROR, f"{name} is promoted without the guest"),
         (True, WAIT, HANDLER_ERROR, f"{name} is promoted as well"),
     )
     return next(PeerFencingStep(act=act, code=code, reason=reason) for holds, act, code, reason in table if holds)

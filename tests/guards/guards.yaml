@@ -732,7 +732,7 @@ target-steps-down:
   text: '(guest == "absent",'
   instead: '(False,'
   tests:
-    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_with_an_older_peer_in_the_end_and_when_excluded
+    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_beside_a_source_in_the_end_and_when_excluded
 
 hand-over-fences-nobody:
   harm: a node is fenced while the guest needs both
@@ -740,15 +740,15 @@ hand-over-fences-nobody:
   text: '(guest == "in transit",'
   instead: '(False,'
   tests:
-    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_with_an_older_peer_in_the_end_and_when_excluded
+    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_beside_a_source_in_the_end_and_when_excluded
 
-older-target-is-excluded:
-  harm: a target with an older version fences the node that has the guest
+source-is-excluded:
+  harm: a source that has handed its guest over is fenced, and its other guests with it
   file: policy/peer_fencing.py
-  text: '(guest == "here" and not peer_steps_down,'
+  text: '(guest == "here" and is_peer_source,'
   instead: '(False,'
   tests:
-    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_with_an_older_peer_in_the_end_and_when_excluded
+    - unit/policy/test_peer_fencing.py::test_two_primaries_at_first_beside_a_source_in_the_end_and_when_excluded
 
 stepped-down-stays-down:
   harm: a replica that has stepped down begins a generation of its own

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha import HELD_ROLE_PREFIX
 from kvmha.resources.drbd import cluster_nodes, lasting_file, peer_data_store, shared_answer
 from kvmha.tools.pacemaker import crm_mon
 from tests.sim import clusters, faults, held_roles, invariants, pace, pair
@@ -12,7 +11,6 @@ from tests.sim.guests import END, STOP
 from tests.sim.test_held_roles import VDA, VDB, at_step, find_pids, open_device
 from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit, hit_in_migration, list_migrating
 from tests.sim.tools import drbd_connection
-from tests.sim.tools.pacemaker import Pacemaker
 
 PLACES = {"web1": "n1", "db1": "n1", "mail": "n2"}
 
@@ -137,18 +135,6 @@ def test_a_target_that_cannot_step_down_is_fenced_in_the_end():
     world.sleep(15)
     assert "n1: fences n2" in world.story()
     assert [(each.node.name, each.is_held) for each in held_roles.find_web1(world)] == [("n1", False)]
-    restore_link(world)
-
-
-def test_an_older_target_finds_its_constraint_before_it_would_fence_the_source():
-    world = begin_migration()
-    for name in (VDA, VDB):
-        world.nodes["n2"].part(Pacemaker).private_attributes[HELD_ROLE_PREFIX + name] = "1"
-    notice_loss(world, "n1")
-    world.sleep(0.2)
-    assert f"drbd-fence-{VDA}-n1-n2" in invariants.find_partitions(world)[0].cib.text
-    assert pair.replica(world, "n1", VDA).is_suspended
-    expect_places(world, PLACES, 15)
     restore_link(world)
 
 

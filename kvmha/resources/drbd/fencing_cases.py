@@ -142,7 +142,7 @@ class Case:
             was_promoted=self.request.is_promoted,
             is_connected=any(peer.agrees and is_same_node(peer.name, self._peer) for peer in peers),
             guest=self.guest,
-            peer_steps_down=self._held_roles.get(self.peer_node) == held_mark.PROMOTED,
+            is_peer_source=not self.is_held or self._held_roles.get(self.peer_node) == held_mark.MIGRATING,
         )
 
     def _locate_guest(self, replica: Replica, *, is_excluded: bool) -> migrating_guest.Place:

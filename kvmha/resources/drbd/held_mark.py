@@ -22,7 +22,7 @@ LIMIT = 10.0
 """Seconds to write the attribute."""
 
 PROMOTED = "2"
-"""The value of the attribute. kvmha 0.3 and older write 1: their handler does not step down in a migration."""
+"""The value of the attribute."""
 
 MIGRATING = "migrating"
 """Its value on the source, while migrate_to runs there."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.peer_fencing import CLAIM, CONSTRAIN, FENCE_PEER, FENCED, GIVE_UP, STEP_DOWN
-from kvmha.resources.drbd import held_mark, migrating_guest, peer_data_store, unfence_peer
+from kvmha.resources.drbd import migrating_guest, peer_data_store, unfence_peer
 from kvmha.resources.drbd.fencing_cases import gather_cases, query_limit
 from kvmha.tools.pacemaker import promotion_constraints, stonith_admin
 
@@ -60,10 +60,6 @@ class LostPeer:
         stepping_down = [case for case in self._cases if case.step.act == STEP_DOWN]
         for case in stepping_down:
             self._end_qemus(case)
-        for case in self._constrained:
-            if case.step.act == CLAIM and case.is_held and case.exclusion is None:
-                # The monitor of an older target ends its QEMU when the source no longer says that it migrates.
-                held_mark.try_to_publish(case.call, case.resource)
         # Of two nodes that would fence each other, only the one that has written the constraint does.
         for node in {case.peer_node for case in self._constrained if case.step.act == FENCE_PEER}:
             self._fence(node)

@@ -93,9 +93,9 @@ def test_verdict(seen, node, more, act, code):
         ("unknown", [WAIT, WAIT, FENCE_PEER, GIVE_UP]),
     ],
 )
-def test_two_primaries_at_first_with_an_older_peer_in_the_end_and_when_excluded(guest, acts):
-    at_first = {"guest": guest, "may_shoot": False, "peer_steps_down": True}
-    changes = ({}, {"peer_steps_down": False}, {"may_shoot": True}, {"excluded": True})
+def test_two_primaries_at_first_beside_a_source_in_the_end_and_when_excluded(guest, acts):
+    at_first = {"guest": guest, "may_shoot": False}
+    changes = ({}, {"is_peer_source": True}, {"may_shoot": True}, {"excluded": True})
     steps = [verdict(replica(), HERE.replace(is_promoted=True), **(at_first | change)) for change in changes]
     assert [step.act for step in steps] == acts
     assert {step.code for step in steps} == {peer_fencing.HANDLER_ERROR, peer_fencing.PEER_IS_PRIMARY}
