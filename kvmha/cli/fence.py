@@ -6,7 +6,6 @@ import sys
 from typing import TYPE_CHECKING
 
 from kvmha.cli import output
-from kvmha.cli.arguments.fence import MAX_COUNT
 from kvmha.cli.drill import report
 from kvmha.cli.drill.run import TerminalOperator, plan_as_json
 from kvmha.cli.messages import own_node
@@ -127,8 +126,8 @@ def switch_on(args: argparse.Namespace, host: Host) -> int:
 
 
 def _parse_count(text: str) -> int:
-    if not text.isdecimal() or not 1 <= int(text) <= MAX_COUNT:
-        raise UserError(f"--count: invalid number: {text} (expected 1 to {MAX_COUNT})")
+    if not text.isdecimal() or not 1 <= int(text) <= fencing_proof.MOST_TRIES:
+        raise UserError(f"--count: invalid number: {text} (expected 1 to {fencing_proof.MOST_TRIES})")
     return int(text)
 
 

@@ -8,7 +8,7 @@ import json
 from typing import TYPE_CHECKING
 
 from kvmha.cli import lab_demo
-from kvmha.cli.arguments import add_change_options, run_late
+from kvmha.cli.arguments import add_change_options
 from kvmha.cli.lab_progress import PhaseTimes, progress_printer
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.host import Host
@@ -132,9 +132,7 @@ def _add_lab_verbs(verbs: Subparsers) -> None:
     cut.add_argument("--link", type=int, choices=(0, 1), help="only this link")
     heal = _add_verb(verbs, "heal", _heal, "restore all links of a node")
     heal.add_argument("node", metavar="NODE")
-    blackout = _add_verb(
-        verbs, "blackout", run_late("lab_blackout.run"), "drill a shutdown of the whole cluster, and its cold start"
-    )
+    blackout = _add_verb(verbs, "blackout", _run_blackout, "drill a shutdown of the whole cluster, and its cold start")
     blackout.add_argument(
         "--apart", type=int, default=0, metavar="SECONDS", help="give the nodes their power so far apart (default: 0)"
     )
@@ -327,3 +325,9 @@ def _find_lab(args: argparse.Namespace, host: Host) -> Lab:
     from kvmha.lab.lab import find_lab
 
     return find_lab(host, args.name)
+
+
+def _run_blackout(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.lab_blackout import run
+
+    return run(args, host)

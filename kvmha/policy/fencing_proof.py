@@ -29,6 +29,9 @@ FENCED_ATTRIBUTE = "kvmha-fenced"
 
 DAY_S = 86_400.0
 
+MOST_TRIES = 9
+"""How often one command may try a path."""
+
 FRESH_S = 2 * DAY_S
 """How long a trial counts: the timer tries every day, and may be late once."""
 

@@ -1,30 +1,17 @@
-"""The arguments of verbs whose work takes long to import: --help, and whatever is refused, come without it."""
+"""The arguments of verbs whose work takes long to import: --help, and whatever is refused, come without it.
+
+So each handler here imports the one that does the work, and calls it.
+"""
 
 from __future__ import annotations
-
-import importlib
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 NO_ROOM = (
     "continue despite objections, such as a file that a node lacks, or too little capacity after the loss of a node"
 )
-
-
-def run_late(name: str) -> Callable[[argparse.Namespace, Host], int]:
-    """Return a handler that imports its module when it runs; ``rto.run`` is the function run of kvmha.cli.rto."""
-
-    def handler(args: argparse.Namespace, host: Host) -> int:
-        module, _, function = name.rpartition(".")
-        code: int = getattr(importlib.import_module(f"kvmha.cli.{module}"), function)(args, host)
-        return code
-
-    return handler
 
 
 def seconds(text: str) -> int:

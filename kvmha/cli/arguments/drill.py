@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override_gate, run_late
+from kvmha.cli.arguments import add_change_options, add_override_gate
 from kvmha.features.drill.request import DrillRequest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -21,7 +23,7 @@ def add(subparsers: Any) -> None:
     verbs = parser.add_subparsers(title="verbs", metavar="VERB", required=True)
     listed = verbs.add_parser("list", help="list all drills, and what each does")
     listed.add_argument("--json", action="store_true", help="as JSON")
-    listed.set_defaults(handler=run_late("drill.list_drills"))
+    listed.set_defaults(handler=_list_drills)
     _add_run(verbs)
     abort = verbs.add_parser(
         "abort",
@@ -30,7 +32,7 @@ def add(subparsers: Any) -> None:
         "died, and that of a drill on this node. Exit code 0: no fault is left; 2: something could not be reverted.",
     )
     add_change_options(abort)
-    abort.set_defaults(handler=run_late("drill.abort_drill"))
+    abort.set_defaults(handler=_abort_drill)
     _add_report(verbs)
     _add_at_node(verbs)
 
@@ -60,8 +62,8 @@ def _add_run(verbs: Any) -> None:
     )
     run.add_argument("--confirm", metavar="TARGET", help="the target's name, instead of typing it")
     add_override_gate(run, "run it although this gate is closed; the report records that")
-    plan.set_defaults(handler=run_late("drill.run.plan_handler"))
-    run.set_defaults(handler=run_late("drill.run.run_handler"))
+    plan.set_defaults(handler=_plan_handler)
+    run.set_defaults(handler=_run_handler)
 
 
 def _add_fault_arguments(parser: argparse.ArgumentParser) -> None:
@@ -139,7 +141,7 @@ def _add_report(verbs: Any) -> None:
     report.add_argument("--html", metavar="FILE", help="write it as HTML")
     report.add_argument("--junit", metavar="FILE", help="write it as JUnit XML, for a CI system")
     report.add_argument("--json", action="store_true", help="as JSON")
-    report.set_defaults(handler=run_late("drill.report.show_report"))
+    report.set_defaults(handler=_show_report)
     history = verbs.add_parser(
         "history",
         help="list the drills that were run, each compared with earlier ones",
@@ -148,7 +150,7 @@ def _add_report(verbs: Any) -> None:
     )
     history.add_argument("--drill", metavar="DRILL", help="only drills of this name")
     history.add_argument("--json", action="store_true", help="as JSON")
-    history.set_defaults(handler=run_late("drill.report.show_history"))
+    history.set_defaults(handler=_show_history)
 
 
 def _add_at_node(verbs: Any) -> None:
@@ -159,7 +161,7 @@ def _add_at_node(verbs: Any) -> None:
     actions = parser.add_subparsers(metavar="WORD", required=True)
     for name in ("hello", "watch", "undo", "ready", "strike", "hunt", "hunted", "load", "guard", "guard-power"):
         action = actions.add_parser(name)
-        action.set_defaults(handler=run_late(f"drill.at_node.{name.replace('-', '_')}"))
+        action.set_defaults(handler=_run_at_node, word=name)
         if name == "watch":
             action.add_argument("--interval", type=float, default=0.25)
         if name in ("ready", "strike"):
@@ -171,3 +173,45 @@ def _add_at_node(verbs: Any) -> None:
         if name == "load":
             action.add_argument("--memory", type=int, default=0)
             action.add_argument("--send-to", action="append", default=[])
+
+
+def _list_drills(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill import list_drills
+
+    return list_drills(args, host)
+
+
+def _abort_drill(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill import abort_drill
+
+    return abort_drill(args, host)
+
+
+def _plan_handler(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.run import plan_handler
+
+    return plan_handler(args, host)
+
+
+def _run_handler(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.run import run_handler
+
+    return run_handler(args, host)
+
+
+def _show_report(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.report import show_report
+
+    return show_report(args, host)
+
+
+def _show_history(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.report import show_history
+
+    return show_history(args, host)
+
+
+def _run_at_node(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.at_node import HANDLERS
+
+    return HANDLERS[args.word](args, host)

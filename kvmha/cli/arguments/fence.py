@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override_gate, run_late
+from kvmha.cli.arguments import add_change_options, add_override_gate
 from kvmha.policy import fencing_proof
 
 TYPE_CHECKING = False
@@ -10,8 +10,9 @@ if TYPE_CHECKING:
     import argparse
     from typing import Any
 
+    from kvmha.host import Host
+
 DEFAULT_COUNT = 3
-MAX_COUNT = 9
 
 
 def add(subparsers: Any) -> None:
@@ -37,11 +38,11 @@ def add(subparsers: Any) -> None:
         "--count",
         metavar="N",
         default=str(DEFAULT_COUNT),
-        help=f"how often each path is tried, 1 to {MAX_COUNT} (default: {DEFAULT_COUNT})",
+        help=f"how often each path is tried, 1 to {fencing_proof.MOST_TRIES} (default: {DEFAULT_COUNT})",
     )
     _add_power_cycle(prove)
     add_change_options(prove)
-    prove.set_defaults(handler=run_late("fence.handler"))
+    prove.set_defaults(handler=_run_fence)
     on = verbs.add_parser(
         "power-on",
         help="switch fenced nodes on that this node could not switch on before it lost its power",
@@ -49,7 +50,7 @@ def add(subparsers: Any) -> None:
         "(kvmha-power-on.service does so after each boot). Exit code 0: done; 1: a node may still be without power.",
     )
     add_change_options(on)
-    on.set_defaults(handler=run_late("fence.switch_on"))
+    on.set_defaults(handler=_switch_on)
 
 
 def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
@@ -72,3 +73,15 @@ def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
         metavar="cluster.yaml",
         help="the description of the cluster, for limits and services of guests",
     )
+
+
+def _run_fence(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.fence import handler
+
+    return handler(args, host)
+
+
+def _switch_on(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.fence import switch_on
+
+    return switch_on(args, host)

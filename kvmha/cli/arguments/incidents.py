@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import argparse
 
-from kvmha.cli.arguments import add_change_options, run_late
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
+
+    from kvmha.host import Host
 
 DEFAULT_LIMIT = 20
 
@@ -34,4 +36,10 @@ def add(subparsers: Any) -> None:
         help="write and send the reports that are due, if this node is the coordinator (kvmha-incidents.service does)",
     )
     parser.add_argument("--keep", action="store_true", help=argparse.SUPPRESS)
-    parser.set_defaults(handler=run_late("incidents.run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.incidents import run
+
+    return run(args, host)

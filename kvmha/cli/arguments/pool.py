@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, run_late
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -27,7 +30,7 @@ def add(subparsers: Any) -> None:
         help="only measure if the last sample is five minutes old, send alerts, and print nothing (kvmha-pools.service "
         "does so)",
     )
-    listing.set_defaults(handler=run_late("pool.print_pools"))
+    listing.set_defaults(handler=_print_pools)
     prune = verbs.add_parser(
         "prune",
         help="delete disks that have been unused for seven days",
@@ -41,7 +44,7 @@ def add(subparsers: Any) -> None:
         "--now", action="store_true", help="delete that disk if it is unused, without waiting seven days"
     )
     prune.add_argument("--confirm", metavar="DISK", help="with --now, the disk's name again: delete without a question")
-    prune.set_defaults(handler=run_late("pool.prune"))
+    prune.set_defaults(handler=_prune)
     repair = verbs.add_parser(
         "repair",
         help="give a node the replicas that it lacks",
@@ -50,10 +53,34 @@ def add(subparsers: Any) -> None:
         "same command continues; 2: bad input, or refused.",
     )
     repair.add_argument("node", metavar="NODE", help="the node's name")
-    repair.set_defaults(handler=run_late("pool.repair"))
+    repair.set_defaults(handler=_repair)
     for verb in (prune, repair):
         add_change_options(verb)
     at_node = verbs.add_parser("at-node", description="For other nodes: what uses the disks on this node.")
     at_node.add_argument("--used", nargs=2, metavar=("DEVICE", "BYTES"), help="instead, where a device has data")
     at_node.add_argument("--sums", nargs=2, metavar=("DEVICE", "PARTS"), help="instead, the checksums of its pages")
-    at_node.set_defaults(handler=run_late("pool.answer"))
+    at_node.set_defaults(handler=_answer)
+
+
+def _print_pools(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.pool import print_pools
+
+    return print_pools(args, host)
+
+
+def _prune(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.pool import prune
+
+    return prune(args, host)
+
+
+def _repair(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.pool import repair
+
+    return repair(args, host)
+
+
+def _answer(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.pool import answer
+
+    return answer(args, host)

@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 
 from kvmha.cli import cluster_options
-from kvmha.cli.arguments import add_change_options, run_late
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -29,4 +31,10 @@ def add(subparsers: Any) -> None:
     parser.add_argument("--here", action="store_true", help="only the measurements of this node")
     parser.add_argument("--measured", action="store_true", help=argparse.SUPPRESS)
     add_change_options(parser)
-    parser.set_defaults(handler=run_late("rto.run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.rto import run
+
+    return run(args, host)

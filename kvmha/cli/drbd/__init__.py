@@ -10,10 +10,12 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from kvmha.cli.arguments import add_change_options, run_late, seconds
+from kvmha.cli.arguments import add_change_options, seconds
 
 if TYPE_CHECKING:
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -39,7 +41,7 @@ def _add_status(verbs: Any) -> None:
     verb.add_argument("resource", nargs="?", metavar="RESOURCE", help="only this resource")
     verb.add_argument("--here", action="store_true", help="only this node's own view")
     verb.add_argument("--json", action="store_true", help="as JSON")
-    verb.set_defaults(handler=run_late("drbd.status.run"))
+    verb.set_defaults(handler=_run_status)
 
 
 def _add_sync(verbs: Any) -> None:
@@ -52,7 +54,7 @@ def _add_sync(verbs: Any) -> None:
     verb.add_argument("resource", metavar="RESOURCE")
     verb.add_argument("--once", action="store_true", help="print the progress once, and do not wait")
     verb.add_argument("--json", action="store_true", help="as JSON, one object to a line")
-    verb.set_defaults(handler=run_late("drbd.sync.run"))
+    verb.set_defaults(handler=_run_sync)
 
 
 def _add_verify(verbs: Any) -> None:
@@ -78,7 +80,7 @@ def _add_verify(verbs: Any) -> None:
         "--measure-disks", action="store_true", help="measure how fast each side reads: 30 s each, by fio"
     )
     add_change_options(verb)
-    verb.set_defaults(handler=run_late("drbd.verify.run"))
+    verb.set_defaults(handler=_run_verify)
 
 
 def _add_mend(verbs: Any) -> None:
@@ -94,7 +96,7 @@ def _add_mend(verbs: Any) -> None:
     verb.add_argument("--confirm", metavar="RESOURCE", help="the resource's name, if data are overwritten by zeros")
     verb.add_argument("--no-wait", action="store_true", help="do not wait until all replicas are up to date")
     add_change_options(verb)
-    verb.set_defaults(handler=run_late("drbd.mend.run"))
+    verb.set_defaults(handler=_run_mend)
 
 
 def _add_heal(verbs: Any) -> None:
@@ -116,7 +118,7 @@ def _add_heal(verbs: Any) -> None:
         "if both nodes can be reached)",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=run_late("drbd.heal.run"))
+    verb.set_defaults(handler=_run_heal)
 
 
 def _add_promote(verbs: Any) -> None:
@@ -138,10 +140,9 @@ def _add_promote(verbs: Any) -> None:
         help="how long to wait for the promotion (default: %(default)s)",
     )
     add_change_options(verb)
-    for step in ("hold", "release"):
-        handler = run_late(f"drbd.hold.run_{step}")
-        verb.add_argument(f"--{step}", action="store_const", dest="handler", const=handler, help=argparse.SUPPRESS)
-    verb.set_defaults(handler=run_late("drbd.promote.run"))
+    for option, handler in (("--hold", _run_hold), ("--release", _run_release)):
+        verb.add_argument(option, action="store_const", dest="handler", const=handler, help=argparse.SUPPRESS)
+    verb.set_defaults(handler=_run_promote)
 
 
 def _add_convert(verbs: Any) -> None:
@@ -153,4 +154,58 @@ def _add_convert(verbs: Any) -> None:
         "Exit code 0: converted; 1: unfinished; 2: refused.",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=run_late("drbd.convert.run"))
+    verb.set_defaults(handler=_run_convert)
+
+
+def _run_status(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.status import run
+
+    return run(args, host)
+
+
+def _run_sync(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.sync import run
+
+    return run(args, host)
+
+
+def _run_verify(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.verify import run
+
+    return run(args, host)
+
+
+def _run_mend(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.mend import run
+
+    return run(args, host)
+
+
+def _run_heal(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.heal import run
+
+    return run(args, host)
+
+
+def _run_promote(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.promote import run
+
+    return run(args, host)
+
+
+def _run_convert(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.convert import run
+
+    return run(args, host)
+
+
+def _run_hold(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.hold import run_hold
+
+    return run_hold(args, host)
+
+
+def _run_release(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.hold import run_release
+
+    return run_release(args, host)

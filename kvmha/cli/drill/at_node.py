@@ -73,3 +73,17 @@ def guard_power(args: argparse.Namespace, host: Host) -> int:
     if message := level_check.guard_power(NodeAccess(host)):
         print(message, flush=True)
     return 0
+
+
+HANDLERS = {
+    "hello": hello,
+    "watch": watch,
+    "undo": undo,
+    "ready": ready,
+    "strike": strike,
+    "hunt": hunt,
+    "hunted": hunted,
+    "load": load,
+    "guard": guard,
+    "guard-power": guard_power,
+}
