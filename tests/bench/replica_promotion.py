@@ -1,9 +1,9 @@
 """How long it takes until a replica is promoted once the power of the promoted one was cut and its fencing confirmed.
 
 Two nodes on kernels of their own, a cluster with fencing, one DRBD resource with ``fencing resource-and-stonith`` and
-the handler that comes with each agent: a shell script with ocf:linbit:drbd, and ours. Three setups in turn: each agent
-as a promotable clone, and ocf:kvmha:DRBD with ocf:kvmha:DRBDPrimary (``primary: resource``). No guest: what it needs
-to boot is not the question. Processes cost about ten times what they do elsewhere on such nodes, for all three alike.
+the handler that comes with each agent: a shell script with ocf:linbit:drbd, and ours. Each agent in turn is a
+promotable clone. No guest: what it needs to boot is not the question. Processes cost about ten times what they do
+elsewhere on such nodes, for both alike.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LIMIT = 300.0
 MOST_CUTS = 5
 """Of each setup: after each one a node has to boot, join and catch up, which takes most of the time."""
 
-ASKED = re.compile("Requesting local execution of (promote operation|start operation for primary-)")
+ASKED = re.compile("Requesting local execution of promote operation")
 
 COMMON = "/etc/drbd.d/global_common.conf"
 CIB = "/run/bench-section.xml"
@@ -96,18 +96,16 @@ class Way(Record):
 
     key: str
     name: str
-    provider: str = ""
-    kind: str = ""
-    """Empty for the resources that the cluster has."""
+    provider: str
+    kind: str
 
 
 SHELL = Way(key="shell", name="ocf:linbit:drbd, promotable clone", provider="linbit", kind="drbd")
 OURS = Way(key="ours", name="ocf:kvmha:DRBD, promotable clone", provider="kvmha", kind="DRBD")
-TEMPLATE = Way(key="template", name="ocf:kvmha:DRBD and DRBDPrimary")
-WAYS = (SHELL, OURS, TEMPLATE)
+WAYS = (SHELL, OURS)
 
 AIM = 0.7
-"""Ours is to promote in at most this share of the shell agent's time, in both setups."""
+"""Ours is to promote in at most this share of the shell agent's time."""
 
 
 class Cut(Record):
@@ -211,17 +209,6 @@ def stopped(resources: ElementTree.Element) -> ElementTree.Element:
     return found
 
 
-def without_guest(resources: ElementTree.Element) -> ElementTree.Element:
-    """Return the section with the fence devices and what belongs to DRBD: the clone, and who holds the role."""
-    kept = only_fencing(resources)
-    kept.extend(
-        element
-        for element in resources
-        if any(primitive.get("type", "").startswith("DRBD") for primitive in element.iter("primitive"))
-    )
-    return kept
-
-
 def constraints_of(constraints: ElementTree.Element, resources: ElementTree.Element) -> ElementTree.Element:
     """Return those constraints that name none but these resources."""
     there = {element.get("id") for element in resources.iter() if element.get("id")}
@@ -263,13 +250,9 @@ class ReplicaCluster:
             text = text.replace(ours, theirs)
         for node in self._nodes:
             self._lab.write_file(node, COMMON, text)
-        if way.kind:
-            wanted = only_fencing(self._resources)
-            name = f"bench-{way.key}"
-            values = {"name": name, "provider": way.provider, "kind": way.kind, "resource": RESOURCE}
-            wanted.append(ElementTree.fromstring(CLONE.format(**values)))
-        else:
-            wanted = without_guest(self._resources)
+        wanted = only_fencing(self._resources)
+        values = {"name": f"bench-{way.key}", "provider": way.provider, "kind": way.kind, "resource": RESOURCE}
+        wanted.append(ElementTree.fromstring(CLONE.format(**values)))
         self._load(wanted)
 
     def restore(self) -> None:

@@ -14,7 +14,6 @@ from tests.bench.case import Outcome
 from tests.bench.replica_promotion import Promotion, Way
 from tests.bench.replica_speed import REPLICA_SIDES
 from tests.bench.speed import Speed
-from tests.lab.drbd.pair import Pair
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -63,7 +62,6 @@ def _promotions(host: Host, lab: Lab, runs: int, say: Say, ways: tuple[Way, ...]
     say("promotion: a cluster of the two nodes")
     try:
         lab.up(_quiet)
-        Pair(lab, host).take_form("resource")
         return replica_promotion.measure(host, lab, runs, say, ways=ways, put_back=keep)
     except (LabError, CommandError) as error:
         lab.collect_logs("build/bench")

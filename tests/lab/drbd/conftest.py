@@ -15,6 +15,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab import image, uml
 from kvmha.lab.plan import DISK, DISKLESS, UML, VAGRANT, make_plan
+from tests.lab.drbd.idle_pair import IdlePair, give_linux, make_idle
 from tests.lab.drbd.pair import GUEST, NFS_GUEST, Pair
 from tests.lab.story_lab import StoryLab
 
@@ -48,7 +49,7 @@ def pytest_collection_modifyitems(items):
     """Mark everything in this folder, and begin with what needs the guest, which runs when the lab has come up.
 
     A node boots in half a minute, and a drill waits for several boots. The guest takes longer still, and all other
-    drills have it stopped.
+    drills have it idle or stopped.
     """
     here = os.path.dirname(__file__)
     places = [index for index, item in enumerate(items) if str(item.path).startswith(here)]
@@ -142,7 +143,7 @@ def guests_pair(uml_lab, request):
         pair.guest("Stopped", NFS_GUEST)
     if not pair.is_well():
         pair.restore()
-    pair.take_form("guest")
+    give_linux(pair)
     pair.guest("Started")
     # A start that failed on the other node, for want of time, would keep the guest from there for all of the test.
     pair.run(pair.nodes[0], "crm_resource", "--cleanup", "--resource", GUEST)
@@ -158,16 +159,30 @@ def nfs_pair(uml_lab):
     return Pair(uml_lab, Host())
 
 
-@pytest.fixture
-def pair(uml_lab):
-    """The pair, well, without the guest: a DRBDPrimary has the role, for a writer in the node, which boots sooner."""
-    pair = Pair(uml_lab, Host())
+def stop_guests(pair, *guests):
+    """Have these guests stopped, and the pair well."""
     status = pair.status()
-    for guest in (GUEST, NFS_GUEST):
+    for guest in guests:
         if pair.places(guest, status):
             pair.guest("Stopped", guest)
     if not pair.is_well():
         pair.restore()
-    pair.take_form("resource")
+
+
+@pytest.fixture
+def empty_pair(uml_lab):
+    """The pair, well, without its guests."""
+    pair = Pair(uml_lab, Host())
+    stop_guests(pair, GUEST, NFS_GUEST)
+    return pair
+
+
+@pytest.fixture
+def pair(uml_lab):
+    """The pair, well, with a guest that only holds its disk: for a writer in the node, which needs no boot."""
+    stop_guests(Pair(uml_lab, Host()), NFS_GUEST)
+    pair = IdlePair(uml_lab, Host())
+    make_idle(pair)
+    pair.guest("Started")
     pair.wait("the pair is well", pair.is_well)
     return pair

@@ -7,18 +7,14 @@ import re
 
 import pytest
 
-from kvmha.cluster.description import cluster_yaml, primary_role, render
 from kvmha.host import CommandError
-from kvmha.lab.cluster_setup import NODE_FOLDER
 from kvmha.lab.plan import VAGRANT, LabError
 from kvmha.tools import drbd
-from kvmha.tools.pacemaker import cib, crm_mon
-from kvmha.tools.pacemaker.cib import editor
+from kvmha.tools.pacemaker import crm_mon
 from tests.lab.judge import JUDGE
 from tests.lab.story_lab import PATIENCE, query_at_rest
 
 RESOURCE = "web1"
-PRIMARY = "primary-web1"
 CLONE = "drbd-web1"
 GUEST = "web1"
 NFS_GUEST = "web2"
@@ -161,11 +157,7 @@ class Pair:
             status is not None
             and {node.name for node in status.nodes if node.is_online and not node.is_unclean} == set(self.members)
             and not any(seen.is_failed or seen.pending for seen in status.resources)
-            and (
-                self.places(PRIMARY, status) == primaries != ()
-                if status.resource(PRIMARY)
-                else self.places(GUEST, status) == primaries
-            )
+            and self.places(GUEST, status) == primaries
             and set(self.places(CLONE, status)) >= set(self.nodes)
             and not self.constraints()
         )
@@ -194,8 +186,7 @@ class Pair:
         for node in self.nodes:
             self.run(node, "pkill", "-KILL", "-f", f"^{HOLDER}", ok=(0, 1))
             self.ask(node, "sh", "-c", WHOLE_DISK)
-        for resource in (PRIMARY, GUEST):
-            self.ask(self.nodes[0], "crm_resource", "--clear", "--resource", resource)
+        self.ask(self.nodes[0], "crm_resource", "--clear", "--resource", GUEST)
         JUDGE.before_repair(self.lab)
         self.ask(self.nodes[0], "crm_resource", "--cleanup")
         self.wait("the pair is well again", self.is_well)
@@ -211,24 +202,6 @@ class Pair:
                 self.ask(node, "virsh", "destroy", name)
         wanted = 1 if role == "Started" else 0
         self.wait(f"{name} is {role}", lambda: len(self.places(name)) == wanted)
-
-    def take_form(self, form):
-        """Have the Primary role held by the "guest" or by a "resource". A change stops all guests."""
-        first = self.nodes[0]
-        if (self.wait("the cluster answers", self.status).resource(PRIMARY) is None) == (form == primary_role.GUEST):
-            return
-        described = cluster_yaml.parse(self.run(first, "cat", f"{NODE_FOLDER}/cluster.yaml").out, "cluster.yaml")
-        root = cib.load(render.render(primary_role.with_form(described, form))["cib.xml"]).copy_tree()
-        for guest in self.plan.guests:
-            self.guest("Stopped", guest.name)
-            editor.set_value(
-                root, editor.require_element(root, guest.name), "meta_attributes", "target-role", "Stopped"
-            )
-        # The nodes' attributes stay: drills need the proofs of fencing in them.
-        live = cib.load(self.run(first, "cibadmin", "--query").out).copy_tree()
-        root.find("configuration/nodes")[:] = live.find("configuration/nodes")[:]
-        self.run(first, "cibadmin", "--replace", "--scope", "configuration", "--xml-pipe", given=cib.format_tree(root))
-        self.settled()
 
     def new_denials(self):
         """Return what AppArmor has denied in the nodes since this was asked last, in all their boots."""

@@ -9,6 +9,7 @@ import re
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.lab.cluster_backups import STORE
+from tests.lab.drbd.idle_pair import give_linux
 from tests.lab.drbd.pair import CLONE
 from tests.lab.root_logins import root_logins
 
@@ -99,7 +100,7 @@ def give_pools(pair):
 @contextlib.contextmanager
 def with_pools(pair):
     """Give the pair pools for as long as the context lasts. All else rests."""
-    pair.take_form("guest")
+    give_linux(pair)
     with root_logins(pair.lab, pair.members):
         give_pools(pair)
         yield pair

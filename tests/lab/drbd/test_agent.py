@@ -82,8 +82,9 @@ class Trial:
 
 
 @pytest.fixture
-def tested(pair):
+def tested(empty_pair):
     """The resource, up and connected on both nodes, which no guest keeps busy."""
+    pair = empty_pair
     found = Trial(pair.lab)
     options = "    options { auto-promote no; }\n" if pair.plan.drbd_modules else "    disk { fencing dont-care; }\n"
     for node in (found.here, found.peer):

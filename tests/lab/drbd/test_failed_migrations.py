@@ -144,7 +144,7 @@ def test_a_migration_of_pacemakers_own_whose_path_is_cut(recording):
 
 
 def test_a_migration_during_which_the_cluster_changes(recording):
-    """With a DRBDPrimary, a change between the target's promotion and the guest's migration restarts the guest."""
+    """Each change aborts Pacemaker's transition, also between the target's promotion and the guest's arrival."""
     pair = recording
     migration = Migration(recording)
     source = migration.source

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.drbd import test_story as story
-from tests.lab.drbd.pair import BROKEN_DISK, GUEST, HOLDER, PRIMARY, RESOURCE, allows_two, without_fencing
+from tests.lab.drbd.pair import BROKEN_DISK, GUEST, HOLDER, RESOURCE, allows_two, without_fencing
 from tests.lab.drbd.test_power_cuts import move
 from tests.lab.drbd.writer import Customer, Writer, checksum
 
@@ -69,7 +69,7 @@ def test_a_stale_side_is_not_promoted_even_without_fencing_of_drbd(written):
 def test_the_disk_below_the_primary_fails(written):
     pair, here, there, writer = written
     pair.run(here, "sh", "-c", BROKEN_DISK)
-    # DRBD detaches the disk, and goes on with that of the peer; the cluster then moves the primary side there.
+    # DRBD detaches the disk, and goes on with that of the peer; the cluster then migrates the guest there.
     pair.wait("the disk is detached", lambda: pair.replica(here).disk in ("Diskless", "Failed", ""))
     writer.write_at_least(20)
     pair.wait(f"{there} is primary", lambda: there in pair.primaries())
@@ -180,35 +180,36 @@ def test_the_source_of_a_full_resync_loses_its_power(written):
 
 
 @pytest.mark.slow
-def test_a_device_that_is_held_open_cannot_be_demoted_and_the_opener_is_named(written):
+def test_a_device_that_is_held_open_stays_promoted_and_the_opener_is_named(written):
     pair, here, there, writer = written
     writer.stop()
-    pair.lab.story.touch(here)
+    boot = pair.ask(here, "cat", BOOT)
     hold = f"exec -a {HOLDER} sleep 3000 3<>/dev/drbd0"
     pair.run(here, "setsid", "--fork", "bash", "-c", f"{hold} >/dev/null 2>&1 </dev/null &")
-    pair.run(here, "crm_resource", "--move", "--resource", PRIMARY, "--node", there)
+    pair.run(here, "crm_resource", "--move", "--resource", GUEST, "--node", there)
     try:
-        # The stop fails, and so the node is fenced: that is what a stop without proof is for.
-        pair.wait(f"{there} is primary", lambda: pair.primaries() == (there,))
-        assert checksum(pair, there, writer.safe) == writer.expected()
+        pair.wait(f"the guest is on {there}", lambda: pair.places(GUEST) == (there,))
+        # -a: where a node lost its power in the middle of a line, grep takes the log for no text.
+        search = ("grep", "-a", f"held open by {HOLDER} (pid ", "/var/log/pacemaker/pacemaker.log")
+        pair.wait("the opener is named", lambda: pair.ask(here, *search))
+        assert pair.primaries() == pair.nodes
     finally:
-        pair.run(there, "crm_resource", "--clear", "--resource", PRIMARY)
-    # -a: where a node lost its power in the middle of a line, grep takes the log for no text.
-    said = pair.run(there, "grep", "-a", "cannot demote", "/var/log/pacemaker/pacemaker.log", ok=None).out
-    assert f"held open by {HOLDER} (pid " in said, f"nobody says who holds the device: {said[-1000:]}"
-    pair.back(here)
+        pair.run(here, "pkill", "-KILL", "-f", f"^{HOLDER}")
+        pair.run(there, "crm_resource", "--clear", "--resource", GUEST)
     pair.wait("the pair is well again", pair.is_well)
+    assert (pair.primaries(), pair.ask(here, "cat", BOOT)) == ((there,), boot)
+    assert checksum(pair, there, writer.safe) == writer.expected()
 
 
 KILL = """\
 #!/bin/sh
 # Stands for the agent until its first start, which it kills once that has told the kernel to promote.
-real=/usr/lib/ocf/resource.d/kvmha/.DRBDPrimary
+real=/usr/lib/ocf/resource.d/kvmha/.VirtualDomain
 if [ "$1" = start ] && mkdir /run/kvmha-killed-once 2> /dev/null; then
     "$real" "$@" &
     while kill -0 $! 2> /dev/null; do
         # The kernel asks DRBD's handler about the dead peer before it promotes, which takes seconds.
-        if pgrep -P $! -f 'drbdsetup[-84]* primary' > /dev/null; then
+        if pgrep -f 'drbdsetup[-84]* primary' > /dev/null; then
             kill -KILL $!
             echo killed > /run/kvmha-killed-once/yes
         fi
@@ -224,16 +225,16 @@ def test_an_agent_that_is_killed_while_it_promotes_leaves_nothing_half_done(writ
     pair, here, there, writer = written
     writer.stop()
     folder = "/usr/lib/ocf/resource.d/kvmha"
-    pair.run(there, "mv", f"{folder}/DRBDPrimary", f"{folder}/.DRBDPrimary")
-    pair.lab.write_file(there, f"{folder}/DRBDPrimary", KILL, mode=0o755)
+    pair.run(there, "mv", f"{folder}/VirtualDomain", f"{folder}/.VirtualDomain")
+    pair.lab.write_file(there, f"{folder}/VirtualDomain", KILL, mode=0o755)
     try:
         pair.lab.power(here, "off")
         pair.wait("the promotion was killed", lambda: "killed" in pair.ask(there, "cat", "/run/kvmha-killed-once/yes"))
         # The order that the killed agent has given may still be carried out; the cluster, which heard of a failed
         # start, takes that back and promotes once more, here or where the power has come back.
-        pair.wait("one primary, for all to see", lambda: pair.primaries() == pair.places(PRIMARY) != ())
+        pair.wait("one primary, for all to see", lambda: pair.primaries() == pair.places(GUEST) != ())
     finally:
-        pair.run(there, "mv", f"{folder}/.DRBDPrimary", f"{folder}/DRBDPrimary")
+        pair.run(there, "mv", f"{folder}/.VirtualDomain", f"{folder}/VirtualDomain")
         pair.run(there, "rm", "-rf", "/run/kvmha-killed-once")
     pair.back(here)
     pair.restore()

@@ -8,6 +8,7 @@ import re
 import pytest
 
 from kvmha.host import Host
+from tests.lab.drbd.idle_pair import give_linux
 from tests.lab.drbd.network_storage import SHARED, network_storage, run_script
 from tests.lab.drbd.pair import GUEST, NFS_GUEST, Pair
 from tests.lab.drbd.test_story import boot_of
@@ -87,7 +88,7 @@ table bridge cut {
 def hosts(uml_lab):
     """The pair, whose guest has disks on iSCSI, multipath and NFS in its definition."""
     pair = Pair(uml_lab, Host())
-    pair.take_form("guest")
+    give_linux(pair)
     # In a new lab it runs, and would go into swap too.
     if pair.places(NFS_GUEST):
         pair.guest("Stopped", NFS_GUEST)

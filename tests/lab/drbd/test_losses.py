@@ -7,7 +7,7 @@ import json
 import pytest
 
 from tests.lab.drbd.conftest import MODULES
-from tests.lab.drbd.pair import PRIMARY, RESOURCE, without_fencing
+from tests.lab.drbd.pair import GUEST, RESOURCE, without_fencing
 from tests.lab.drbd.test_commands import told
 from tests.lab.drbd.writer import Writer, checksum
 
@@ -125,7 +125,7 @@ def is_off(pair, asked, node):
     """Tell whether the cluster knows that a node is off: gone, and not waiting for its fencing."""
     status = pair.status()
     seen = [found for found in status.nodes if found.name == node] if status else []
-    return bool(seen) and not seen[0].is_online and not seen[0].is_unclean and not pair.places(PRIMARY)
+    return bool(seen) and not seen[0].is_online and not seen[0].is_unclean and not pair.places(GUEST)
 
 
 def split_brains(pair, node):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.drbd.pair import PRIMARY
+from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.writer import Writer, checksum
 
 
@@ -64,9 +64,10 @@ def test_both_lose_their_power_and_only_one_comes_back(written, first):
 
 
 def move(pair, here, there):
-    """Move the primary side, as an administrator would."""
-    pair.run(here, "crm_resource", "--move", "--resource", PRIMARY, "--node", there)
+    """Migrate the guest, and with it the primary side, as an administrator would."""
+    pair.run(here, "crm_resource", "--move", "--resource", GUEST, "--node", there)
     try:
         pair.wait(f"{there} is primary", lambda: pair.primaries() == (there,))
+        pair.settled()
     finally:
-        pair.run(here, "crm_resource", "--clear", "--resource", PRIMARY)
+        pair.run(here, "crm_resource", "--clear", "--resource", GUEST)

@@ -23,8 +23,9 @@ SOCKETS = ("libvirtd.socket", "libvirtd-ro.socket", "libvirtd-admin.socket", "li
 
 
 @pytest.fixture
-def stock(pair, nfs_pair):
+def stock(empty_pair, nfs_pair):
     """The pair without its own guests; the small one is gone afterwards."""
+    pair = empty_pair
     yield pair
     for node in pair.nodes:
         agent(pair, node, "stop")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.drbd.conftest import MODULES
-from tests.lab.drbd.pair import PRIMARY, RESOURCE
+from tests.lab.drbd.pair import GUEST, RESOURCE
 
 pytestmark = [
     pytest.mark.slow,
@@ -69,7 +69,7 @@ def test_the_guests_side_refuses_by_itself_through_a_restart_and_can_be_kept(pai
     here, there = pair.sides()
     written = write_apart(pair, here, there)
     clone = f"drbd-{RESOURCE}-clone"
-    pair.guest("Stopped", PRIMARY)
+    pair.guest("Stopped")
     try:
         for refusals in (1, 2):
             set_role(pair, clone, "Stopped")
@@ -85,7 +85,7 @@ def test_the_guests_side_refuses_by_itself_through_a_restart_and_can_be_kept(pai
         for node in (there, here):
             pair.run(node, *heal, timeout=300)
     finally:
-        set_role(pair, PRIMARY, "Started")
+        set_role(pair, GUEST, "Started")
     pair.wait("the pair is well again", pair.is_well)
     assert data(pair, here, GUESTS) == data(pair, there, GUESTS) == written
 

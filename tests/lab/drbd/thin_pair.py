@@ -8,6 +8,7 @@ import re
 
 from kvmha.lab.uml_cluster_setup import CREATE_REPLICA, DISK, WAIT_CONNECTED
 from tests.lab.cluster_backups import backups_of
+from tests.lab.drbd.idle_pair import give_linux
 from tests.lab.drbd.pair import CLONE, GUEST, NFS_GUEST, RESOURCE
 from tests.lab.drbd.test_story import boot_of
 from tests.lab.drbd.writer import say
@@ -57,7 +58,7 @@ rm -rf /var/tmp/thin.img /etc/lvm/lvmlocal.conf /etc/systemd/system/{UNIT} {REPO
 def on_thin_volumes(pair, snapshots="every: 5m, keep: 2"):
     """Have the guest run on an empty thin volume for as long as the context lasts, with that section."""
     first = pair.nodes[0]
-    pair.take_form("guest")
+    give_linux(pair)
     # A second guest on the node's one processor would double the time of every boot.
     if pair.places(NFS_GUEST):
         pair.guest("Stopped", NFS_GUEST)

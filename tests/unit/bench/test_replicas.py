@@ -14,13 +14,12 @@ from tests.bench.replica_promotion import OURS, SHELL, Cut, Promotion
 RESOURCES = ElementTree.fromstring("""<resources>
 <primitive id="fence-n1" class="stonith" type="fence_ipmilan"/>
 <clone id="drbd-web1-clone"><primitive id="drbd-web1" class="ocf" provider="kvmha" type="DRBD"/></clone>
-<primitive id="primary-web1" class="ocf" provider="kvmha" type="DRBDPrimary"/>
 <primitive id="web1" class="ocf" provider="kvmha" type="VirtualDomain"/>
 </resources>""")
 CONSTRAINTS = ElementTree.fromstring("""<constraints>
 <rsc_location id="a" rsc="fence-n1" node="n1"/>
-<rsc_colocation id="b" rsc="primary-web1" with-rsc="drbd-web1-clone"/>
-<rsc_order id="c" first="primary-web1" then="web1"/>
+<rsc_colocation id="b" rsc="web1" with-rsc="drbd-web1-clone"/>
+<rsc_order id="c" first="drbd-web1-clone" then="web1"/>
 <rsc_order id="d"><resource_set id="e"><resource_ref id="web1"/></resource_set></rsc_order>
 </constraints>""")
 
@@ -29,10 +28,7 @@ def ids(section):
     return [element.get("id") for element in section]
 
 
-def test_the_guest_goes_and_with_it_the_constraints_that_name_it():
-    kept = replica_promotion.without_guest(RESOURCES)
-    assert ids(kept) == ["fence-n1", "drbd-web1-clone", "primary-web1"]
-    assert ids(replica_promotion.constraints_of(CONSTRAINTS, kept)) == ["a", "b"]
+def test_resources_go_and_with_them_the_constraints_that_name_them():
     assert ids(replica_promotion.constraints_of(CONSTRAINTS, replica_promotion.only_fencing(RESOURCES))) == ["a"]
 
 
@@ -42,7 +38,7 @@ def test_before_another_setup_all_but_the_fence_devices_is_stopped_by_the_cluste
         element.get("id"): [pair.get("value") for pair in element.findall("meta_attributes/nvpair")]
         for element in found
     }
-    assert roles == {"fence-n1": [], "drbd-web1-clone": ["Stopped"], "primary-web1": ["Stopped"], "web1": ["Stopped"]}
+    assert roles == {"fence-n1": [], "drbd-web1-clone": ["Stopped"], "web1": ["Stopped"]}
     assert RESOURCES.find("clone/meta_attributes") is None, "the lab's own resources are left as they were"
     again = replica_promotion.stopped(found)
     assert len(again.findall("clone/meta_attributes/nvpair")) == 1
