@@ -42,6 +42,8 @@ HOOK_MARK = "\n# kvmha's hook:"
 
 COMPLETION = Path("usr/local/share/bash-completion/completions/kvmha")
 
+UPGRADE_CHECK = LIBRARY / "upgrade_check.sh"
+
 SYSTEM_PYTHON = "/usr/bin/python3"
 """What the agents run with."""
 
@@ -56,6 +58,7 @@ EXPORTER_USER = "kvmha-exporter"
 
 SYSTEMD_TIMEOUT_S = 90.0
 PYTHON_TIMEOUT_S = 30.0
+UPGRADE_CHECK_TIMEOUT_S = 900.0
 
 
 class LinkChanges(Record):
@@ -82,10 +85,19 @@ def check_system_python(host: Host) -> None:
         )
 
 
+def check_upgrade(host: Host, root: Path) -> None:
+    """Raise UserError if the cluster cannot take this version: the packages make the same check."""
+    folder = "" if root == Path("/") else str(root)
+    done = host.run("sh", str(UPGRADE_CHECK), folder, timeout=UPGRADE_CHECK_TIMEOUT_S, ok=(0, 1))
+    if done.rc:
+        raise UserError(done.err.strip(), is_unchanged=True)
+
+
 def install(host: Host, root: Path, ocf: Path, *, is_dry_run: bool, report: Callable[[str], None]) -> LinkChanges:
     """Make the links in the system below ``root``, and start its timers. Raises UserError, CommandError, OSError."""
     if root == Path("/"):
         check_system_python(host)
+    check_upgrade(host, root)
     links = {ocf / "resource.d/kvmha" / agent.name: agent for agent in shipped_files("agents")}
     links.update({root / HANDLERS / handler.name: handler for handler in shipped_files("handlers")})
     links[ocf / "lib/kvmha/kvmha"] = LIBRARY

@@ -26,6 +26,8 @@
 %global __os_install_post %{nil}
 %global agents /usr/lib/ocf/resource.d/kvmha
 %global units /usr/lib/systemd/system
+# Each package refuses by itself: rpm goes on with the others.
+%define upgrade_check %(tar -xOf '%{SOURCE0}' kvmha-%{version}/kvmha/upgrade_check.sh)
 
 Name: kvmha
 Version: %{kvmha_version}
@@ -153,10 +155,18 @@ sed 's/^/%%exclude /' agents.paths > kvmha.files
 sed -n 's,^\(.*\)/__init__\.py$,%%dir \1,p' agents.paths | cat - agents.paths > agents.files
 
 %pre
+(
+set --
+%{upgrade_check}
+) || exit
 getent passwd kvmha-exporter > /dev/null ||
     useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin kvmha-exporter
 
 %pre agents
+(
+set --
+%{upgrade_check}
+) || exit
 # A monitor that fails restarts its guest, and one that starts while files are replaced finds half of them. So agents run
 # from a copy of the version that goes, until the new one is there whole (posttrans). Up to 0.3.0 the package kvmha had
 # the agents, so a first installation may replace them too.
@@ -253,10 +263,20 @@ fi
 [ "$1" != 0 ] || semodule -X 200 -r kvmha 2> /dev/null || :
 [ ! -d /run/systemd/system ] || systemctl daemon-reload || :
 
+%pre lab
+(
+set --
+%{upgrade_check}
+) || exit
+
 %preun lab
 [ "$1" != 0 ] || rm -rf %{library}/kvmha/lab/__pycache__
 
 %pre -n cockpit-kvmha
+(
+set --
+%{upgrade_check}
+) || exit
 getent group kvmha-watchers > /dev/null || groupadd --system kvmha-watchers
 
 %triggerin -n cockpit-kvmha -- novnc

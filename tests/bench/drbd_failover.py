@@ -1,7 +1,7 @@
-"""./dev bench drbd-failover: the failover of a guest with two disks, with a DRBDPrimary for each and without.
+"""./dev bench drbd-failover: the failover of a guest with two disks, under the last release and under this tree.
 
-One pair on User Mode Linux: as the earlier release has set it up, and after its upgrade and conversion. The time is
-that from the confirmed fencing until the guest's start has succeeded, by the survivor's journal.
+One pair on User Mode Linux, before and after its upgrade. The time is that from the confirmed fencing until the
+guest's start has succeeded, by the survivor's journal.
 """
 
 from __future__ import annotations
@@ -20,16 +20,15 @@ from kvmha.tools.systemd import cluster_log
 from tests.bench import bench_runner
 from tests.conftest import CHECKOUT
 from tests.lab.drbd import earlier_pair
-from tests.lab.drbd.pool_pair import kvmha
 from tests.lab.drbd.recorder import RECORDER, fail_over
-from tests.lab.earlier_release import build_release, install
+from tests.lab.earlier_release import LAST_RELEASE, build_release, install
 from tests.lab.story_lab import StoryLab
 
 
 def main(words: list[str]) -> int:
     """Run it and return the exit code."""
     parser = argparse.ArgumentParser(prog="./dev bench drbd-failover", description=__doc__)
-    parser.add_argument("--runs", type=int, default=4, help="power cuts of each form (default: 4)")
+    parser.add_argument("--runs", type=int, default=4, help="power cuts of each release (default: 4)")
     return bench_runner.run(_run, parser.parse_args(words))
 
 
@@ -38,15 +37,14 @@ def _run(args: argparse.Namespace, host: Host) -> int:
     results = {}
     try:
         with tempfile.TemporaryDirectory() as folder:
-            pair = earlier_pair.set_up(lab, build_release(CHECKOUT, earlier_pair.EARLIER, Path(folder)))
-        results["DRBDPrimary"] = [measure_cut(pair) for _ in range(args.runs)]
+            pair = earlier_pair.set_up(lab, build_release(CHECKOUT, LAST_RELEASE, Path(folder)))
+        results[LAST_RELEASE] = [measure_cut(pair) for _ in range(args.runs)]
         for node in pair.nodes:
             install(pair, node, kvmha_package.find_package(None))
-        kvmha(pair, pair.nodes[0], "drbd", "convert")
-        results["held by the guest"] = [measure_cut(pair) for _ in range(args.runs)]
+        results["this tree"] = [measure_cut(pair) for _ in range(args.runs)]
     finally:
         lab.down()
-    print(json.dumps({form: {"median_s": statistics.median(s), "cuts_s": s} for form, s in results.items()}, indent=2))
+    print(json.dumps({name: {"median_s": statistics.median(s), "cuts_s": s} for name, s in results.items()}, indent=2))
     return 0
 
 

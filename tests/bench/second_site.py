@@ -27,7 +27,7 @@ from tests.lab import earlier_release, small_guests
 from tests.lab.cluster_site import SHARED, ClusterSites, two_clusters
 from tests.lab.fresh_cluster import newest
 
-EARLIER = "29fb8672"
+EARLIER = earlier_release.LAST_RELEASE
 THIS = "this tree"
 GUEST = "rec1"
 GUESTS = 10

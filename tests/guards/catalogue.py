@@ -39,6 +39,8 @@ class Guard:
         if self.instead == self.text:
             raise ValueError("its text is replaced by itself")
         changed = source.replace(self.text, self.instead)
+        if not self.file.endswith(".py"):
+            return changed
         try:
             compile(changed, self.path, "exec")
         except SyntaxError as error:

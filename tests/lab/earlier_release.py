@@ -8,19 +8,17 @@ from pathlib import Path
 from kvmha.host import Host
 from kvmha.lab.kvmha_package import with_agents
 
-LAST_RELEASE = "08a5e127"
+LAST_RELEASE = "57d848e8"
 
 FOLDER = "/var/tmp/kvmha-packages"
 
-# A user would stop the cluster on this node. The tests keep their guests running, and so skip the package's refusal.
-GO_BACK = f"""\
+# Between two releases the tree has the number of the last one, which apt takes for no upgrade.
+AS_NEXT_RELEASE = """\
 set -e
-crm_attribute --name maintenance-mode --update true
-crm_resource --wait
-rm /var/lib/dpkg/info/kvmha-agents.prerm
-dpkg --force-depends --purge kvmha-agents
-dpkg --install {FOLDER}/*
-crm_attribute --name maintenance-mode --delete
+dpkg-deb --raw-extract "$0" "$1.files"
+sed -i "s/ $(dpkg-deb --field "$0" Version)/ 99/" "$1.files/DEBIAN/control"
+dpkg-deb -Znone --build "$1.files" "$1"
+rm -r "$1.files"
 """
 
 
@@ -41,11 +39,18 @@ def copy_packages(cluster, node, package):
     return list(copies)
 
 
+def copy_as_next_release(package, copy):
+    """Copy a package, and give the copy a higher version."""
+    Host().run("sh", "-c", AS_NEXT_RELEASE, str(package), str(copy), timeout=120)
+
+
+def has_package(cluster, node, package):
+    """Tell whether a node has the files of this package, whatever its version is called."""
+    sums = Host().run("dpkg-deb", "--info", str(package), "md5sums", timeout=60).out
+    return cluster.run(node, "dpkg-query", "--control-show", "kvmha", "md5sums", timeout=120).out == sums
+
+
 def install(cluster, node, package):
     """Install a release in a node of a running cluster, be it a later or an earlier one."""
-    copies = copy_packages(cluster, node, package)
-    if len(copies) == 1 and cluster.run(node, "dpkg", "--status", "kvmha-agents", timeout=60, ok=None).rc == 0:
-        cluster.run(node, "sh", "-c", GO_BACK, timeout=900)
-    else:
-        cluster.run(node, "dpkg", "--auto-deconfigure", "--install", *copies, timeout=900)
+    cluster.run(node, "dpkg", "--auto-deconfigure", "--install", *copy_packages(cluster, node, package), timeout=900)
     cluster.run(node, "sync", "--file-system", "/usr", timeout=300)

@@ -1,4 +1,4 @@
-"""dpkg and apt take a host from the one package of 0.3.0 to kvmha and kvmha-agents, in a chroot of the lab's image."""
+"""dpkg and apt take a stopped host from the one package of 0.3.0 to kvmha and kvmha-agents, in a chroot."""
 
 from __future__ import annotations
 
@@ -10,19 +10,11 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab import image, kvmha_package, overlay
 from tests.lab import image_shell
-from tests.lab.earlier_release import build_release
+from tests.lab.earlier_release import build_release, copy_as_next_release
 
 pytestmark = pytest.mark.slow(rare="the upgrade from 0.3.0")
 
 EARLIER = "0576c8a4"
-
-# Between two releases the tree has the number of the last one, for which no Breaks holds.
-AS_NEXT_RELEASE = """\
-set -e
-dpkg-deb --raw-extract "$0" "$1.files"
-sed -i "s/ $(dpkg-deb --field "$0" Version)/ 99/" "$1.files/DEBIAN/control"
-dpkg-deb -Znone --build "$1.files" "$1"
-"""
 
 BEGIN = """\
 cd /packages
@@ -100,7 +92,7 @@ def layers(checkout, tmp_path_factory):
     (folder / "upper/built").mkdir()
     for built, name in zip(kvmha_package.with_agents(kvmha_package.find_package(None)), ("agents.deb", "kvmha.deb")):
         shutil.copy(built, folder / "upper/built")
-        host.run("sh", "-c", AS_NEXT_RELEASE, built, str(packages / name), timeout=120)
+        copy_as_next_release(built, packages / name)
     host.run("sh", "-c", 'cd "$0" && dpkg-scanpackages . >Packages', str(packages), timeout=120)
     (packages / "broken").write_bytes((packages / "agents.deb").read_bytes()[:-200_000])
     return f"{folder}/upper:{ground.root}"

@@ -1,4 +1,4 @@
-"""A home site and its standby site of release 0.2.0 are upgraded node by node, while a guest writes records."""
+"""A home site and its standby site of the last release are upgraded node by node, while a guest writes records."""
 
 from __future__ import annotations
 
@@ -6,18 +6,16 @@ import os
 
 import pytest
 
-import kvmha
 from tests.lab import small_guests
 from tests.lab.cluster_site import SHARED, YAML, two_clusters
 from tests.lab.conftest import LAB
-from tests.lab.earlier_release import build_release, install
+from tests.lab.earlier_release import LAST_RELEASE, build_release, has_package, install
 from tests.lab.fresh_cluster import newest
 from tests.lab.machine_site import parse_records
 from tests.lab.shared_folder import gluster_folder
 
 pytestmark = [pytest.mark.slow(rare="the upgrade from the release before"), pytest.mark.timeout(1800)]
 
-EARLIER = "29fb8672"
 GUEST = "rec1"
 
 OF_THE_LAB = {("fencing", "reduced"), ("pools", "reduced")}
@@ -30,7 +28,7 @@ def sites(request, checkout, tmp_path):
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
     (tmp_path / "earlier").mkdir()
-    package = build_release(checkout, EARLIER, tmp_path / "earlier")
+    package = build_release(checkout, LAST_RELEASE, tmp_path / "earlier")
     # A guest migrates only on a file system that several nodes can mount.
     with gluster_folder(tmp_path) as folder, two_clusters(folder, str(package)) as sites:
         before = request.session.stash.get(LAB, None)
@@ -53,9 +51,9 @@ def find_qemus(sites):
 
 
 def upgrade(sites, site, node, package):
-    assert sites.kvmha(site, "--version", node=node).out == "kvmha 0.2.0\n"
+    assert not has_package(sites.clusters[site], node, package)
     install(sites.clusters[site], node, package)
-    assert sites.kvmha(site, "--version", node=node).out == f"kvmha {kvmha.__version__}\n"
+    assert has_package(sites.clusters[site], node, package)
 
 
 def back_up_and_pull(sites, typed_on):

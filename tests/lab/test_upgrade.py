@@ -54,9 +54,8 @@ def two_versions(cluster, earlier_package):
 
 QUESTIONS = (
     "status", "cluster check --live --via 'ssh -o BatchMode=yes root@%n'", "host check --via n1,n2", "rto",
-    "log --since 5m", "incidents", "whatif kill n2", "update plan",
+    "log --since 5m", "incidents", "whatif kill n2", "update plan", "fence prove", "double-run",
 )  # fmt: skip
-"""Not fence prove and double-run: with them the earlier release does not know a host whose name has a domain."""
 
 SILENCE = (
     "Traceback", "defect in kvmha", "unreachable", "cannot read", "does not answer", "usage:", "unrecognized",

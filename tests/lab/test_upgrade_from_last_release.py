@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 
 import pytest
 
@@ -12,7 +11,7 @@ from kvmha.host import Host
 from kvmha.lab import kvmha_package
 from kvmha.lab.plan import make_plan
 from tests.lab.conftest import LAB, Cluster
-from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_packages
+from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_as_next_release, copy_packages, has_package
 from tests.lab.package_archive import served
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 
@@ -51,9 +50,8 @@ def read_boots(pair):
 
 
 def list_upgraded(pair):
-    """Return the nodes that have the package of the agents, which is new."""
-    query = ("dpkg-query", "--show", "--showformat=${db:Status-Status}", "kvmha-agents")
-    return [node for node in pair.nodes if pair.run(node, *query, ok=None).out == "installed"]
+    """Return the nodes that have this tree's package."""
+    return [node for node in pair.nodes if has_package(pair, node, kvmha_package.find_package(None))]
 
 
 def assert_upgraded(pair, boots):
@@ -76,7 +74,7 @@ def read_update(pair, node):
 def test_update_run_of_the_last_release_installs_this_one(pair, tmp_path):
     boots = read_boots(pair)
     for package in kvmha_package.with_agents(kvmha_package.find_package(None)):
-        shutil.copy(package, tmp_path)
+        copy_as_next_release(package, tmp_path / os.path.basename(package))
     pair.host.run("sh", "-c", 'cd "$0" && dpkg-scanpackages . >Packages', str(tmp_path), timeout=120)
     for node in pair.nodes:
         pair.run(node, "kvmha", "fence", "prove", "--here", "--count", "1", timeout=120)

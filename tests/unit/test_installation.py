@@ -64,7 +64,7 @@ def test_the_libvirt_that_runs_is_told_of_the_hook(tmp_path: Path, monkeypatch: 
     host.commands[systemctl.show_argv("libvirtd.service", "virtqemud.service")] = (
         "Id=libvirtd.service\nActiveState=inactive\n\nId=virtqemud.service\nActiveState=active"
     )
-    host.commands[reload] = ""
+    host.commands[reload] = host.commands["sh", str(installation.UPGRADE_CHECK), str(tmp_path)] = ""
     monkeypatch.setattr(installation, "is_running_system", lambda _root, _host: True)
     monkeypatch.setattr(installation, "installed_files", lambda _folder: [])
     installation.install(host, tmp_path, tmp_path / "ocf", is_dry_run=False, report=print)
@@ -273,9 +273,11 @@ def test_a_dry_run_on_the_running_system_starts_and_stops_no_unit(
     host = FakeHost()
     lines = []
     install(root)
+    check = ("sh", str(installation.UPGRADE_CHECK), str(root))
+    host.commands[check] = ""
     host.files[f"{root}/etc/passwd"] = b"root:x:0:0:root:/root:/bin/bash\n"
     monkeypatch.setattr(installation, "is_running_system", lambda _root, _host: True)
     for change in (installation.install, installation.remove):
         change(host, root, root / "usr/lib/ocf", is_dry_run=True, report=lines.append)
-    assert host.ran == []
+    assert host.ran == [check]
     assert {"start", "stop"} <= {line.split()[1] for line in lines}

@@ -52,7 +52,7 @@ def find_points(pair, node):
     return [(point["level"], point["said"]) for point in points if point["name"] == "compared"]
 
 
-@pytest.mark.parametrize("earlier", [RELEASE], indirect=True)
+@pytest.mark.parametrize("earlier", [(RELEASE, "guest")], indirect=True, ids=["0.4.0"])
 @pytest.mark.slow(rare="the simulation has the same stories, and the real drbdmeta a test of its own")
 def test_an_empty_replica_is_filled_after_the_upgrade_and_a_new_one_has_all_marks(earlier):  # noqa: F811
     pair = earlier

@@ -14,10 +14,21 @@ from tests.lab.cluster_backups import KEY, closed_window
 from tests.lab.drbd import earlier_pair
 from tests.lab.drbd.conftest import LAB
 from tests.lab.drbd.pool_pair import DESCRIPTION, kvmha, on_all
-from tests.lab.drbd.recorder import RECORDER, fail_over, find_qemus, read_records, wait_for_records
-from tests.lab.drbd.test_failed_migrations import assert_well
-from tests.lab.earlier_release import LAST_RELEASE, build_release, install
+from tests.lab.drbd.recorder import RECORDER, find_qemus, read_records, wait_for_records
+from tests.lab.drbd.test_failed_migrations import BEGIN, ENDLESS, LOG, Migration, assert_well
+from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_packages, has_package, install
 from tests.lab.story_lab import StoryLab
+
+WITH_PRIMARIES = "57d848e8"
+"""The last release that has the agent DRBDPrimary."""
+
+LIST_INSTALLED = """\
+dpkg-query --show --showformat='${Package} ${Status}\\n' '*kvmha*'
+dpkg-divert --list '*kvmha*'
+ls /var/lib/kvmha/before-upgrade
+dpkg --listfiles kvmha kvmha-agents | xargs sha256sum
+true
+"""
 
 PREPARE_BACKUPS = f"""\
 set -e
@@ -34,12 +45,13 @@ print(json.dumps([each for each in struct.iter_unpack("<II504x", open(sys.argv[1
 
 @pytest.fixture
 def earlier(request, checkout, tmp_path):
-    """The pair of the commit that the test names."""
+    """The pair of the commit that the test names, with what holds the Primary role there."""
+    commit, primary = request.param
     if os.geteuid() != 0:
         pytest.skip("a lab needs root")
     lab = request.session.stash[LAB] = StoryLab(Host(), make_plan(f"earlier-{os.getpid()}", nodes=2, kernel=UML))
     try:
-        yield earlier_pair.set_up(lab, build_release(checkout, request.param, tmp_path))
+        yield earlier_pair.set_up(lab, build_release(checkout, commit, tmp_path), primary)
     finally:
         lab.down()
         del request.session.stash[LAB]
@@ -49,29 +61,42 @@ def count_primaries(pair):
     return pair.run(pair.nodes[0], "cibadmin", "--query", "--scope", "resources").out.count('type="DRBDPrimary"')
 
 
-@pytest.mark.parametrize("earlier", [earlier_pair.EARLIER], indirect=True)
-@pytest.mark.slow(rare="the upgrade from a release whose disks have a DRBDPrimary")
-def test_a_pair_is_upgraded_and_converted_and_its_guest_is_not_restarted(earlier):
+@pytest.mark.parametrize("earlier", [(WITH_PRIMARIES, "resource")], indirect=True, ids=["0.4.0"])
+@pytest.mark.slow(rare="the upgrade of a cluster whose disks have a DRBDPrimary")
+def test_a_pair_is_upgraded_during_a_migration_but_only_once_it_is_converted(earlier):
     pair = earlier
     package = kvmha_package.find_package(None)
-    boot = wait_for_records(pair)
-    qemus = find_qemus(pair)
-    (home,) = qemus
-    other = next(node for node in pair.nodes if node != home)
+    migration = Migration(pair)
+    source, target = migration.source, migration.target
+    dpkg = {node: ("dpkg", "--install", *copy_packages(pair, node, package)) for node in pair.nodes}
 
-    install(pair, other, package)
-    assert home in kvmha(pair, other, "drbd", "convert", ok=(2,)).err
-    install(pair, home, package)
-    kvmha(pair, home, "cluster", "apply", DESCRIPTION)
-    assert (count_primaries(pair), find_qemus(pair)) == (3, qemus)
+    before = pair.run(source, "sh", "-c", LIST_INSTALLED).out
+    refused = pair.run(source, *dpkg[source], ok=(1,), timeout=900).err
+    assert refused.count("primary-shop-vda primary-shop-vdb primary-web1: ") == 2
+    assert "run kvmha drbd convert" in refused
+    assert pair.run(source, "sh", "-c", LIST_INSTALLED).out == before
+    assert (count_primaries(pair), find_qemus(pair)) == (3, migration.qemus)
 
-    kvmha(pair, other, "drbd", "convert")
-    assert_well(pair, home, boot)
-    assert (count_primaries(pair), find_qemus(pair)) == (0, qemus)
+    kvmha(pair, source, "drbd", "convert")
+    kvmha(pair, source, "guest", "set", RECORDER, *ENDLESS)
+    pair.settled()
+    assert (count_primaries(pair), find_qemus(pair)) == (0, migration.qemus)
 
-    kvmha(pair, home, "migrate", RECORDER, other)
-    assert_well(pair, other, boot)
-    assert fail_over(pair) == home
+    with migration.by_pacemaker(limit_s=1800):
+        qemus = find_qemus(pair)
+        pair.run(target, *dpkg[target], timeout=900)
+        pair.run(source, "sh", "-c", BEGIN, "sh", *dpkg[source])
+        pair.wait("dpkg waits for the migration", lambda: "waiting until" in pair.ask(source, "cat", LOG))
+        assert find_qemus(pair) == qemus
+        pair.run(source, "virsh", "migrate-setmaxdowntime", RECORDER, "3000")
+        assert migration.end()[0] == 0
+        pair.wait("it has arrived", lambda: pair.places(RECORDER) == (target,))
+
+    assert all(has_package(pair, node, package) for node in pair.nodes)
+    kvmha(pair, source, "cluster", "apply", DESCRIPTION)
+    assert_well(pair, target, migration.boot)
+    assert find_qemus(pair) == {target: qemus[target]}
+    assert pair.list_failed() == []
     assert pair.new_denials() == []
 
 
@@ -101,7 +126,7 @@ def assert_restores(pair, boot, counts):
         assert records == [[number, boot] for number in range(len(records))]
 
 
-@pytest.mark.parametrize("earlier", [LAST_RELEASE], indirect=True)
+@pytest.mark.parametrize("earlier", [(LAST_RELEASE, "guest")], indirect=True, ids=["last"])
 @pytest.mark.slow(rare="the upgrade from the last release")
 def test_a_pair_of_the_last_release_is_upgraded_without_a_restart_and_its_backups_restore(earlier):
     pair = earlier
@@ -116,7 +141,7 @@ def test_a_pair_of_the_last_release_is_upgraded_without_a_restart_and_its_backup
         install(pair, node, kvmha_package.find_package(None))
         assert wait_for_records(pair) == boot
     kvmha(pair, home, "cluster", "setup", DESCRIPTION)
-    assert (count_primaries(pair), find_qemus(pair)) == (0, qemus)
+    assert find_qemus(pair) == qemus
 
     assert_restores(pair, boot, counts)
     assert_restores(pair, boot, back_up(pair, home))
