@@ -14,7 +14,7 @@ words: ContextVar[tuple[str, ...]] = ContextVar("words", default=())
 """The command line. It may have a password, so it is neither printed nor stored."""
 
 CALLER_TRACES = "KVMHA_CALLER_TRACES"
-"""The variable that asks a kvmha for its trace. An older one ignores it, where it would refuse an option."""
+"""The variable that asks a kvmha for its trace."""
 
 
 def note_change() -> None:

@@ -144,7 +144,7 @@ def update_state(
 ) -> Decision | None:
     """Change the state in the first file that this user can write; return the change, None if there is none.
 
-    The state of recipients of Pacemaker alerts is below "to", which earlier versions ignore.
+    The state of recipients of Pacemaker alerts is below "to".
     """
     import json
 

@@ -44,9 +44,9 @@ def print_facts(args: argparse.Namespace, host: Host) -> int:
             last_equal.note(host)
         own_facts.publish(host, args.node, is_dry_run=args.dry_run)
     elif args.about_host:
-        print(json.dumps(own_facts.report_host(host, args.node, version=args.format, measures=args.measure)))
+        print(json.dumps(own_facts.report_host(host, args.node, measures=args.measure)))
     else:
-        print(json.dumps(own_facts.report_node(host, args.node, version=args.format, is_dry_run=args.dry_run)))
+        print(json.dumps(own_facts.report_node(host, args.node, is_dry_run=args.dry_run)))
     return 0
 
 

@@ -289,7 +289,6 @@ class Parser(argparse.ArgumentParser):
         parent = self.prog.partition(" ")[2]
         self._hint = format_hint(parent, value, offered, _list_verbs(with_subverbs=not parent))
         choices = "" if self._hint else f" (choose from {', '.join(offered or names)})"
-        # Another node knows an older kvmha by these words of argparse.
         raise argparse.ArgumentError(action, f"invalid choice: {value!r}{choices}")
 
 

@@ -64,7 +64,6 @@ def _run_on_node(args: argparse.Namespace, host: Host, node: str, *words: str) -
 
 
 def _list_options(args: argparse.Namespace) -> list[str]:
-    # Only the options that were given: an older kvmha refuses them.
     return [*(["--dry-run"] if args.dry_run else []), *(["--json"] if args.json else [])]
 
 

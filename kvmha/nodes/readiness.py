@@ -20,7 +20,7 @@ class NodeReadiness(Record):
     why: str | None = None
     """Why it cannot, or None."""
     operations: Mapping[str, str] | None = None
-    """What libvirt is busy with there, by guest; None where it does not say."""
+    """What libvirt is busy with there, by guest; None if it cannot be asked."""
     drill: str = ""
     """The drill that is run from there."""
 
@@ -37,4 +37,4 @@ def query_readiness(access: NodeAccess, node: str) -> NodeReadiness:
     try:
         return from_plain(NodeReadiness, json.loads(done.out))
     except ValueError:
-        return NodeReadiness()
+        return NodeReadiness(why="its answer cannot be parsed")

@@ -1,6 +1,6 @@
 """Read messages of kvmha that arrive as bare text: from another node or site, or as an exit reason of an agent.
 
-Their writer may be of an older release, so they cannot be given fields. No other module looks for a subject in a text.
+They come as plain text. No other module looks for a subject in a text.
 """
 
 from __future__ import annotations

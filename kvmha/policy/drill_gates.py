@@ -197,9 +197,7 @@ def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
         )
     if silent:
         message = f"{', '.join(silent)}: not known whether a guest is migrating"
-        is_older = not any(node in around.unreached for node in silent)
-        remedy = "install this version of kvmha there" if is_older else "see the gate reach"
-        return Gate(name=MIGRATION, is_open=False, said=message, remedy=remedy)
+        return Gate(name=MIGRATION, is_open=False, said=message, remedy="see the gate reach")
     return Gate(name=MIGRATION, is_open=True, said="no guest is migrating or being saved")
 
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from kvmha.policy.fencing_proof import FencePath
 
 ATTRIBUTE = "kvmha-fence-levels"
-"""The permanent attribute of a node that keeps the tests of its own fencing. Earlier versions ignore it."""
+"""The permanent attribute of a node that keeps the tests of its own fencing."""
 
 VERSION = 1
 

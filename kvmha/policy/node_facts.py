@@ -13,7 +13,7 @@ from kvmha.policy.host_facts import HostFacts
 from kvmha.policy.processors import Cpu, NodeProcessor
 from kvmha.policy.system_facts import LinkAddress as LinkAddress
 from kvmha.policy.system_facts import SystemdUnit as SystemdUnit
-from kvmha.record import Record, plain
+from kvmha.record import Record
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -158,9 +158,8 @@ class NodeFacts(Record):
     drbd_max_peers: Mapping[str, int] = {}
     """By device of DRBD 9, for how many peers its metadata have room; without those that cannot be read."""
     has_libvirt_hook: bool | None = None
-    """Whether the node can be the target of a guest that holds DRBD disks; None from an earlier kvmha."""
+    """Whether the node can be the target of a guest that holds DRBD disks."""
     has_kvm: bool | None = None
-    """None from an earlier kvmha."""
     guest_processor: NodeProcessor | None = None
     """What its libvirt can give guests."""
     booth: str | None = None
@@ -191,59 +190,8 @@ class NodeFacts(Record):
         return next((unit for unit in self.units if unit.name == name), SystemdUnit(name=name))
 
 
-FORMATS = (1, 2)
-ADDED_FIELDS = (
-    "lock_s",
-    "claims",
-    "is_judged",
-    "has_endless_locks",
-    "missing_boolean",
-    "is_refused_to_root",
-    "backups_lack",
-    "unattended_upgrades",
-    "alert_mistakes",
-    "drbd_max_peers",
-    "round_trips",
-    "servers",
-    "has_cockpit_machines",
-    "places",
-    "secrets",
-    "open_screens",
-    "runs_with_open_screen",
-    "unsafe_caches",
-    "runs_with_unsafe_cache",
-    "has_libvirt_hook",
-    "has_kvm",
-    "is_emulated",
-    "runs_emulated",
-    "cpu",
-    "running_cpu",
-    "guest_processor",
-    "replica_disks",
-    "media",
-    "bridges",
-    "mislabelled",
-    "package_manager",
-)
-"""What format 2 has more. A release that knows only format 1 takes facts with an unknown field for none at all."""
-
-OPTIONAL_FIELDS = ("backups_lack", "alert_mistakes", "drbd_max_peers", "round_trips", "package_manager")
-"""Those that format 2 leaves out if they are empty."""
-
-NOT_TOLD = "its facts are of an older format (run kvmha cluster facts --format 2 there, with this version of kvmha)"
-"""Why one of the ADDED_FIELDS is not known, also one of a definition or of a disk."""
-
-
-def format_node_facts(facts: NodeFacts, version: int) -> Any:
-    """Return facts as the values of a JSON document in one of the FORMATS."""
-    values = plain(facts) if version > 1 else _without_added_fields(plain(facts))
-    return {name: value for name, value in values.items() if value or name not in OPTIONAL_FIELDS}
-
-
-def _without_added_fields(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {name: _without_added_fields(inner) for name, inner in value.items() if name not in ADDED_FIELDS}
-    return [_without_added_fields(inner) for inner in value] if isinstance(value, (list, tuple)) else value
+NOT_TOLD = "its kvmha does not tell this (upgrade kvmha there)"
+"""Why a field of a definition is not known, whose default would pass for a fact."""
 
 
 def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
@@ -255,14 +203,6 @@ def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
     from kvmha.stored_json import from_plain
 
     facts = from_plain(NodeFacts, values)
-    return facts.replace(why_unknown={**dict.fromkeys(_find_untold(values), NOT_TOLD), **facts.why_unknown})
-
-
-def _find_untold(values: Mapping[str, Any]) -> list[str]:
-    """Return the fields that a node's kvmha has left out, whose defaults would pass for facts."""
-    definitions = values.get("definitions") or ()
-    if "servers" in values:
-        # Format 2, which has grown since its first release.
-        own = (field for field in ADDED_FIELDS if field in GuestDefinition._fields)
-        return [field for field in own if any(field not in definition for definition in definitions)]
-    return [field for field in ADDED_FIELDS if not any(field in told for told in (values, *definitions))]
+    told = values.get("definitions") or ()
+    untold = (field for field in GuestDefinition._fields if any(field not in definition for definition in told))
+    return facts.replace(why_unknown={**dict.fromkeys(untold, NOT_TOLD), **facts.why_unknown})

@@ -74,7 +74,7 @@ class UnfinishedWork(Record):
 
     @property
     def remedies(self) -> tuple[Remedy, ...]:
-        """The commands of ``remedy``; none in the answer of an older node."""
+        """The commands of ``remedy``."""
         return remedies_of(self.remedy)
 
 

@@ -12,7 +12,7 @@ import pytest
 from kvmha.cluster.description import cluster_yaml, primary_role, render
 from kvmha.features.apply.parameter_meaning import TABLES, is_same_parameter
 from kvmha.host import Host
-from kvmha.policy.node_facts import format_node_facts
+from kvmha.record import plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference
 from kvmha.tools.pacemaker.cib.configuration_items import RESOURCE
@@ -101,9 +101,9 @@ def test_no_parameter_restarts_for_a_word_that_yaml_takes_for_a_boolean(release,
     assert find_restarts(release, tmp_path / "cluster.yaml", tmp_path / "out") == []
 
 
-@pytest.mark.parametrize("release", RELEASES[1:], indirect=True)
-def test_the_facts_of_a_node_are_understood_in_the_format_that_it_asks_for(release):
+@pytest.mark.parametrize("release", ["57d848e8"], indirect=True)
+def test_the_facts_of_a_node_are_understood_by_a_peer_of_the_last_release(release):
     facts = examples.facts("three").nodes[0].replace(host=healthy.HOST)
     code = "import json, sys; from kvmha.policy import node_facts; node_facts.parse_node_facts(json.load(sys.stdin))"
-    given = json.dumps(format_node_facts(facts, 1))
+    given = json.dumps(plain(facts))
     Host().run("env", f"--chdir={release}", sys.executable, "-c", code, given=given, timeout=60)

@@ -82,10 +82,6 @@ def test_on_a_cluster_that_is_well_everything_is_open(capsys):
             "wait for its end, or end it with kvmha drill abort on n3", id="drills",
         ),
         pytest.param(
-            lambda host: host.hello("n2", answer=""), (),
-            "migration", "n2: not known whether a guest is migrating", "install this version of kvmha", id="older",
-        ),
-        pytest.param(
             lambda host: host.commands.update({("/bin/sh", "-c", "fresh"): (1, "of Friday\n", "")}),
             ("--backup-command", "fresh"),
             "backup",

@@ -1457,13 +1457,29 @@ restore-claim:
   tests:
     - sim/test_claims_of_backups.py::test_a_backup_is_not_removed_under_its_restore
 
-restore-older-move:
-  harm: a restore during the disk move of an older node leaves a disk that is part backup
-  file: features/restore/restore_in_place.py
-  text: 'overwritten_disks.claim_disks(host, operation, guest)'
+one-writer-of-snapshots:
+  harm: two nodes write snapshots into the same images at once
+  file: features/snapshots/snapshot_images.py
+  text: 'operation.hold_disks_lock(guest, online if self.identity is None else ())'
   instead: 'pass'
   tests:
-    - sim/test_claims_of_backups.py::test_no_restore_during_the_move_of_a_disk
+    - sim/test_locks_beside_claims.py::test_one_snapshot_is_written_into_the_images_of_a_stopped_guest_at_a_time
+
+one-writer-of-site-replica:
+  harm: two pulls write into the same site replica at once
+  file: features/site/guest_claim.py
+  text: 'operation.hold_lock(f"{side}-{guest}", nodes, about(guest, WORK[side]))'
+  instead: 'pass'
+  tests:
+    - sim/test_locks_beside_claims.py::test_one_pull_writes_a_site_replica_at_a_time
+
+one-balance:
+  harm: two nodes move guests for the same shortage, and cause another one
+  file: features/migration/balance.py
+  text: 'operation.hold_lock("balance", _list_online(context), "another kvmha balance runs")'
+  instead: 'pass'
+  tests:
+    - sim/test_locks_beside_claims.py::test_one_balance_measures_at_a_time
 
 restore-note-reaches-all:
   harm: a restore writes although only its own part of a split cluster keeps the guest stopped

@@ -1,31 +1,18 @@
-"""Guests whose definitions the cluster keeps, on bad days: a node that was off, a split, a kill, an older kvmha."""
+"""Guests whose definitions the cluster keeps, on bad days: a node that was off, a split, a kill."""
 
 from __future__ import annotations
 
-import contextlib
 import json
 
 import pytest
 
 from kvmha.host import Host
 from tests.lab.conftest import Cluster
-from tests.lab.test_guest_commands import NEW, kvmha, new_definition, pids, started_on
+from tests.lab.test_guest_commands import NEW, kvmha, new_definition, started_on
 
 pytestmark = pytest.mark.slow
 
 FILE = f"/root/{NEW}.xml"
-AGENT = "/usr/lib/ocf/resource.d/kvmha/VirtualDomain"
-NEWER_AGENT = "/usr/lib/ocf/resource.d/kvmha/.VirtualDomain"
-
-MODULE = "/usr/lib/python3/dist-packages/kvmha/running_command.py"
-"""By its absence an older kvmha is recognized."""
-
-# What an agent does that has never heard of definition=cluster.
-OLDER_AGENT = f"""\
-#!/bin/sh
-unset OCF_RESKEY_definition
-exec {NEWER_AGENT} "$@"
-"""
 
 
 @pytest.fixture(scope="module")
@@ -100,34 +87,6 @@ def test_no_part_of_a_split_accepts_a_change(shop):
     finally:
         shop.restore()
     assert show(shop)["revision"] == before
-
-
-@contextlib.contextmanager
-def without_module(shop, node):
-    shop.run(node, "mv", MODULE, f"{MODULE}.away")
-    try:
-        yield
-    finally:
-        shop.run(node, "mv", f"{MODULE}.away", MODULE)
-
-
-def test_an_older_agent_keeps_a_guest_that_was_moved_to_it_and_starts_none(shop):
-    home, old, _other = find_home(shop)
-    shop.run(old, "mv", AGENT, NEWER_AGENT)
-    shop.lab.write_file(old, AGENT, OLDER_AGENT, mode=0o755)
-    try:
-        with without_module(shop, old):
-            refused = kvmha(shop, home, "set", NEW, "vcpu=2", ok=(2,))
-        assert f"{old}: kvmha there is too old to run guests as the cluster has them" in refused.err
-        # Only a live move can bring it there.
-        shop.move(NEW, old)
-        shop.run(old, "kill", "-KILL", *pids(shop, NEW)[old])
-        shop.wait("it runs elsewhere", lambda: started_on(shop, home) - {old}, limit=90)
-        failures = shop.run(home, "crm_mon", "--one-shot").out.splitlines()
-        assert [line for line in failures if f"{NEW} start on {old}" in line and "not installed" in line.lower()]
-    finally:
-        shop.run(old, "mv", NEWER_AGENT, AGENT)
-        shop.restore()
 
 
 def test_what_virsh_edit_left_is_named_after_a_crash_of_its_node(shop):

@@ -23,7 +23,7 @@ class Held:
         world.on_step, self.command = self._on_step, world.start(node, "kvmha", *shlex.split(line))
 
     def unrefused(self, node, line):
-        """Run a command that knows nothing of this one's claim, as that of an older release."""
+        """Run a command that knows nothing of this one's claim, as pcs and virsh do."""
         (task,) = self.command.node.files.names(tasks.LOCKS)
         done = self.world.run(node, "env", f"{frame.CALLER}={task}", "kvmha", *shlex.split(line))
         assert done.rc == 0, done.err

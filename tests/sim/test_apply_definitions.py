@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kvmha.actions.admission.other_nodes import DEFINITIONS_MODULE
 from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.described import APPLY, WEB1, WEB2, applied, by_hand, describe, described_hosts, live, unchanged
@@ -112,17 +111,6 @@ def test_two_guests_with_one_uuid_are_refused():
     world = with_definition()
     add(world, stored(world)["db1"].xml, name="db2")
     assert "/root/guests/db2.xml: has the UUID of db1" in unchanged(world, APPLY, rc=2)
-
-
-def test_a_node_that_would_start_another_definition_is_named_and_nothing_is_changed():
-    """An older agent takes the domain of that name that its libvirt has, however old it is."""
-    world = applied()
-    add(world)
-    world.nodes["n2"].files.make_folders(DEFINITIONS_MODULE[0])
-    message = "n2: kvmha there is too old to run guests as the cluster has them"
-    message += " (upgrade kvmha on every node first)"
-    assert unchanged(world, f"{APPLY} --override", rc=2).endswith(f"{message}; nothing was changed\n")
-    assert f"would be refused: {message}" in unchanged(world, f"{APPLY} --dry-run", rc=1)
 
 
 def test_a_definition_whose_files_or_secrets_a_node_lacks_needs_override():

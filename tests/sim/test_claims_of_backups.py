@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from kvmha.actions.command_frame import claims
 from tests.sim import invariants, sites
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.moments import held
@@ -22,16 +21,12 @@ def list_alerts(world):
     return [text for node in world.nodes.values() for _at, _name, text, fields in node.log if "ALERT_KIND" in fields]
 
 
-@pytest.mark.parametrize("is_older", [False, True], ids=["claimed", "by an older release"])
-def test_no_restore_during_the_move_of_a_disk(is_older):
+def test_no_restore_during_the_move_of_a_disk():
     world = backups.stopped_with_backup()
     world.guests.allow("web1", REWIND)
     with held(world, MOVE, COPY, node="n2") as move:
-        if is_older:
-            world.nodes["n2"].files.remove(claims.FILE)
-            assert world.run("n2", "attrd_updater", "--delete", "--private", "--name", claims.ATTRIBUTE).rc == 0
         err = world.kvmha("n1", RESTORE.line, rc=2).err
-    assert ("works on its disks, on n2" if is_older else "disk move by root on n2") in err
+    assert "disk move by root on n2" in err
     assert (move.done.rc, has_mark(read_disks(world, "web1"), LATE)) == (0, True)
 
 

@@ -11,7 +11,6 @@ import urllib.request
 
 import pytest
 
-from kvmha import running_command
 from kvmha.trace import LINE
 from tests.sim import clusters, driver
 from tests.sim.guest_stories import FILE, rewrite
@@ -52,19 +51,16 @@ def has_call(text, node, call):
     return bool(re.search(rf"debug: \S+ {node} \d+\.\d{{3}}s {call}", text))
 
 
-def test_the_calls_of_all_nodes_are_shown_and_an_older_node_answers_as_ever(monkeypatch):
+def test_the_calls_of_all_nodes_are_shown():
     world = clusters.three_nodes()
     line = "cluster check --live --json"
     plain = world.kvmha("n1", line)
-    for is_older in (False, True):
-        if is_older:
-            monkeypatch.setattr(running_command, "CALLER_TRACES", "UNKNOWN")
-        done = world.kvmha("n1", f"{line} --debug", rc=plain.rc)
-        assert json.loads(done.out) == json.loads(plain.out)
-        assert LINE.sub("", done.err) == plain.err
-        assert has_call(done.err, "n1", "cibadmin --query.* -> exit 0")
-        assert has_call(done.err, "n2", "ssh: kvmha cluster facts .* -> exit 0")
-        assert has_call(done.err, "n2", "cibadmin") != is_older
+    done = world.kvmha("n1", f"{line} --debug", rc=plain.rc)
+    assert json.loads(done.out) == json.loads(plain.out)
+    assert LINE.sub("", done.err) == plain.err
+    assert has_call(done.err, "n1", "cibadmin --query.* -> exit 0")
+    assert has_call(done.err, "n2", "ssh: kvmha cluster facts .* -> exit 0")
+    assert has_call(done.err, "n2", "cibadmin")
 
 
 @pytest.mark.parametrize("case", [case for case in find_cases() if str(case) in TRACED_CASES], ids=str)

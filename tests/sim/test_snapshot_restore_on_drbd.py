@@ -217,18 +217,9 @@ def lose_quorum(world):
     partition.cib.touch()
 
 
-def hold_lock(world):
-    def lock(process):
-        process.node.host.lock("/run/kvmha/locks/disks-web1", timeout=0)
-        world.sleep(600)
-
-    world.nodes["n1"].spawn(["kvmha"], play=lock)
-
-
 REFUSALS = {
     "kvmha: web1: no snapshot": lambda world: remove_snapshots(world, *NODES),
     "snapshot aa11 is not on n1 (run kvmha migrate web1 n2 first)": lambda world: remove_snapshots(world, "n1"),
-    "another command works on its disks": hold_lock,
     "vda is not a raw disk on DRBD": change_format,
     "vda is not primary on this node": promote_peer,
     "web1-vda is primary on two nodes": promote_both,

@@ -25,7 +25,6 @@ NO_MESSAGES = {
     ("features/apply/new_thin_pools.py", "warning "): "a key in a script's output",
     ("cluster/state/constraint_trial.py", "<lrm_resource "): "XML",
     ("features/guests/overview.py", "<feature "): "XML",
-    ("actions/images/node_copies.py", "invalid choice"): "argparse's",
     ("features/imports/sources.py", "does not exist"): "Proxmox's",
     ("actions/backup_store/repository.py", "export "): "a shell's",
     ("policy/drill_gates.py", "timed out"): "ssh's",

@@ -54,14 +54,11 @@ def test_an_error_has_the_remedy_of_an_earlier_one_only_if_it_quotes_it(message,
     assert (describe_error(error), remedies_of(describe_error(error))) == (message, expected)
 
 
-def test_json_has_the_value_beside_the_text_that_older_nodes_send_and_read():
+def test_json_has_the_value_beside_the_text():
     work = UnfinishedWork(guest="web1", kind="new", verb="guest create", said="is half made", remedy=STOP)
     sent = json.loads(json.dumps(plain(work)))
     assert sent["remedy"] == "on n2: kvmha guest stop web1 stops it"
     assert from_plain(UnfinishedWork, sent).remedies == (VALUE,)
-    del sent["remedies"]
-    older = from_plain(UnfinishedWork, sent)
-    assert (older.remedy, older.remedies) == (work.remedy, ())
 
 
 def test_a_command_line_that_a_text_does_not_show_is_not_sent_with_it():

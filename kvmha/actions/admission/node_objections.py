@@ -59,7 +59,6 @@ def find_objections(
     have = capacity.total_kib() // 1024 if here in nodes else 0
     if have and new.memory_mib > have:
         yield about(name, f"needs {new.memory_mib} MiB of memory, and {here} has {have} MiB")
-    other_nodes.refuse_outdated(others)
     running = [here] if _runs_here(host, GuestIdentity(name=new.name, uuid=new.uuid)) else []
     running += [
         node.node

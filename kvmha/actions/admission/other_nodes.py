@@ -1,20 +1,16 @@
-"""What the other nodes lack for a guest, and whether their kvmha is new enough."""
+"""What the other nodes lack for a guest."""
 
 from __future__ import annotations
 
 import functools
-import os
 from typing import TYPE_CHECKING
 
-from kvmha import running_command
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.cluster.state.missing_needs import LibvirtView, SshView, find_missing, list_needs
-from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.remedy import about
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.host_devices import list_device_paths, list_usb_devices
@@ -32,16 +28,11 @@ TIMEOUT_S = 30.0
 
 SSH_TIMEOUT_S = 20.0
 
-DEFINITIONS_MODULE = os.path.split(running_command.__file__)
-"""Folder and name of a file that kvmha has since 0.3.0. Agents before that ignore a guest's after and on_shutdown."""
-
 
 class OtherNode(Record):
     """What one of the other nodes lacks."""
 
     node: str
-    is_outdated: bool = False
-    """Its kvmha does not know all that the cluster keeps of a guest."""
     missing: tuple[str, ...] = ()
     """What the guest needs and is not there."""
     verdict: Verdict = Verdict()
@@ -74,20 +65,11 @@ def find_missing_devices(access: NodeAccess, node: str, xml: str) -> tuple[str, 
     return find_missing(needs, SshView(access, node, SSH_TIMEOUT_S))
 
 
-def refuse_outdated(nodes: Iterable[OtherNode]) -> None:
-    """Raise UserError for nodes whose agents would not run the guest as the cluster has it."""
-    outdated = [node.node for node in nodes if node.is_outdated]
-    if outdated:
-        problem = "kvmha there is too old to run guests as the cluster has them"
-        raise UserError(about(", ".join(outdated), f"{problem} (upgrade kvmha on every node first)"))
-
-
 def _query_node(host: Host, node: str, params: Mapping[str, str], xml: str) -> OtherNode:
     uri = libvirt_uri(params, node)
     try:
         libvirt.import_binding()
         there = libvirt_access.connect(host, uri, timeout=TIMEOUT_S)
-        is_outdated = _is_outdated(there)
         domain = there.domain(GuestIdentity(name=params["domain"]))
         kept = there.persistent_domain(domain.identity) if domain is not None else None
         missing = tuple(_find_missing(host, there, params, xml))
@@ -96,19 +78,11 @@ def _query_node(host: Host, node: str, params: Mapping[str, str], xml: str) -> O
         return OtherNode(node=node, silence=str(error))
     return OtherNode(
         node=node,
-        is_outdated=is_outdated,
         missing=missing,
         verdict=verdict,
         domain=domain,
         starts_with_host=kept is not None and kept.starts_with_host,
     )
-
-
-def _is_outdated(there: libvirt.Libvirt) -> bool:
-    folder, module = DEFINITIONS_MODULE
-    installed = there.read_folder(folder)
-    # Without that folder kvmha is installed elsewhere there, and its version is not known.
-    return installed is not None and module not in installed.names
 
 
 def _find_missing(host: Host, there: libvirt.Libvirt, params: Mapping[str, str], xml: str) -> Iterator[str]:

@@ -101,7 +101,7 @@ def find_objections(
 
 
 def _query_nodes(access: NodeAccess, nodes: list[str], xml: str) -> dict[str, DisksAndSecrets]:
-    """Return the answers of those nodes that give one; an older kvmha does not."""
+    """Return the answers of those nodes that give one."""
 
     def query(node: str) -> DisksAndSecrets:
         return from_plain(

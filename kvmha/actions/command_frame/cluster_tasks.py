@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.command_frame import claims, tasks, unfinished
 from kvmha.actions.command_frame.tasks import Task
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 
     from kvmha.nodes.access import NodeAccess
     from kvmha.policy.claims import Claim
-
-NO_SUCH_VERB = 2
 
 
 class TaskList(Record):
@@ -82,15 +80,12 @@ def _query(access: NodeAccess, node: str, guest: str, limit: int) -> TaskList:
     try:
         answer = from_plain(TaskList, access.query_json(node, *words, timeout=LOGIN_TIMEOUT_S))
     except (CommandError, ValueError) as error:
-        is_older = isinstance(error, CommandFailed) and error.done.rc == NO_SUCH_VERB
-        return TaskList(
-            tasks=(), unreached={node: "its kvmha is older, and keeps no tasks" if is_older else str(error)}
-        )
+        return TaskList(tasks=(), unreached={node: str(error)})
     return answer.replace(unfinished=tuple(_name_node(work, node) for work in answer.unfinished))
 
 
 def _name_node(work: UnfinishedWork, node: str) -> UnfinishedWork:
-    """Return work that another node has noted, and that only goes on there. An older node sends only a text."""
+    """Return work that another node has noted, and that only goes on there."""
     remedy = join("; ", (advise(remedy.words, remedy.reason, node=node) for remedy in work.remedies))
     return work.replace(remedy=remedy or f"on {node}: {work.remedy}")
 

@@ -142,15 +142,18 @@ class Operation:
             self._may_write = False
             tasks.remove(self._access.host, self._task)
 
-    def hold_old_lock(self, name: str, nodes: Iterable[str], refusal: str) -> None:
-        """Hold a lock of older releases until the frame ends; that needs ssh to these nodes. Raises UserError."""
+    def hold_lock(self, name: str, nodes: Iterable[str], refusal: str) -> None:
+        """Hold a lock until the frame ends, for what shares its claim or has none; that needs ssh to these nodes.
+
+        Raises UserError.
+        """
         if name not in self._locks:
             self._stack.enter_context(lock.hold_everywhere(self._access, nodes, name, refusal))
             self._locks.add(name)
 
     def hold_disks_lock(self, guest: str, nodes: Iterable[str]) -> None:
-        """Hold the lock that older releases take for a guest's disks."""
-        self.hold_old_lock(f"disks-{guest}", nodes, about(guest, "another command works on its disks"))
+        """Be the only one that works on a guest's disks, of the commands whose claims of kind READ share it."""
+        self.hold_lock(f"disks-{guest}", nodes, about(guest, "another command works on its disks"))
 
     def keep(self, name: str, context: contextlib.AbstractContextManager[object]) -> None:
         """Enter a context until the frame ends, or until ``release`` is called with this name."""

@@ -1,6 +1,6 @@
 """Find the unfinished work on guests. ``policy.unfinished_work`` has its record, and what it refuses.
 
-Each command writes its mark in the transaction that the mark guards, and in the form that older nodes and sites read.
+Each command writes its mark in the transaction that the mark guards, each in a form of its own.
 Here all of them become one record. A mark that cannot be read is left to the commands that need it, which refuse.
 """
 
@@ -108,7 +108,7 @@ def _format_way_back(guest: str, absence: Absence | None) -> str:
 
 
 def refuse(live: Document, verb: str, *guests: str, disk: str = "", order: str = "") -> None:
-    """Raise UserError for such work. The frame does; so does a transaction, as older nodes know of no claim."""
+    """Raise UserError for such work. The frame does; so does a transaction, as a split cluster has claims apart."""
     if work := find_obstacle(live, verb, *guests, disk=disk, order=order):
         raise UserError(describe(work))
 

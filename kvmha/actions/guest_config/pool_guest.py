@@ -17,7 +17,7 @@ from kvmha.actions.admission import conflicts, definition, libvirt_access, safet
 from kvmha.actions.guest_config import change, guest_fields
 from kvmha.actions.guest_config.addition import Addition, add_planned
 from kvmha.actions.pools import held_disks
-from kvmha.actions.pools.cluster_pools import ClusterPools, list_members
+from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.errors import UserError, advise_again
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_users import is_named
@@ -99,22 +99,18 @@ class PoolGuest:
         self._admitted: object = None
         self.disks: tuple[PoolDisk, ...] = ()
         self._open_pools()
+        operation.remedy = (
+            advise_again("the same command continues it") + "; " + advise("kvmha pool list", "shows its disks")
+        )
 
     def _open_pools(self) -> None:
         store = self.store
         self.pools = ClusterPools(self.host, store.live.records, store.described, store.status, self.options.report)
 
-    def _read_cluster(self) -> None:
+    def read_cluster(self) -> None:
+        """Read the configuration and the pools again."""
         self.store.read()
         self._open_pools()
-
-    def hold_disks(self) -> None:
-        """Keep the commands of older releases from the guest's disks, and read the cluster again."""
-        self.operation.hold_disks_lock(self.name, list_members(self.store.status))
-        self.operation.remedy = (
-            advise_again("the same command continues it") + "; " + advise("kvmha pool list", "shows its disks")
-        )
-        self._read_cluster()
 
     def _uuid(self, disk: PoolDisk) -> str:
         return str(uuid.uuid5(uuid.NAMESPACE_URL, "\0".join(("kvmha:guest", disk.id, *self._arguments))))
@@ -289,7 +285,7 @@ class PoolGuest:
                 )
                 cib.apply_edit(self.host, functools.partial(self._give_up, disk))
         if is_changed and not self.is_filled:
-            self._read_cluster()
+            self.read_cluster()
             self.plan(self._orders)
         self.disks = tuple(self.pools.reserve(disk) for disk in self.disks)
         # Without their records the disks would stay for ever.
@@ -319,7 +315,7 @@ class PoolGuest:
     def add(self, xml: str, *, is_stopped: bool = False, also: Sequence[Callable[[Element], None]] = ()) -> Addition:
         """Add the guest, give it its disks and make the edits ``also`` in one transaction, and wait until it runs."""
         held_disks.release(disk.name for disk in self.disks)
-        self._read_cluster()
+        self.read_cluster()
 
         def hand_over(root: Element) -> None:
             for disk, order in zip(self.disks, self._orders):

@@ -29,7 +29,7 @@ from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks
+from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.qemu import qemu_nbd, qemu_process
 
 if TYPE_CHECKING:
@@ -245,16 +245,6 @@ def _try_to_open(host: Host, target: str, disk: Disk) -> tuple[Disk, int]:
     except CommandError as error:
         raise UserError(about(target, f"cannot write {path} on this node: {error}")) from None
     return disk, found
-
-
-def claim_disks(host: Host, operation: Operation, guest: str) -> None:
-    """Take the lock by which an older node knows that a guest's disks are overwritten. Raises UserError.
-
-    That needs no ssh, unless the record of a disk says that a command of another node may be at work on it.
-    """
-    disks = pool_disks.read(operation.check_unfinished(cib.query_document(host)).records).values()
-    is_begun = any(disk.guest == guest and disk.work for disk in disks)
-    operation.hold_disks_lock(guest, safety.list_online(safety.query_status(host)) if is_begun else ())
 
 
 def refuse_locked(host: Host, disks: Sequence[GuestDisk]) -> None:

@@ -109,7 +109,7 @@ def _explain(done: Completed) -> str:
     reason = relayed_messages.parse_error(done.err.strip().rpartition("\n")[2]) or f"exit code {done.rc}"
     if done.rc == UNREACHED:
         return with_remedy(reason, "let root log in there by ssh")
-    return "its kvmha is too old for images (upgrade kvmha there)" if "invalid choice" in reason else reason
+    return reason
 
 
 def fetch(access: NodeAccess, image: Image, holders: Iterable[str], say: Say = say_nothing) -> None:

@@ -31,7 +31,7 @@ def query_here(host: Host, path: str, size: int) -> Ranges | None:
 
 
 def query(access: NodeAccess, node: str, path: str, size: int) -> Ranges | None:
-    """Return the same for any node; None also where it has an earlier version."""
+    """Return the same for any node; None also if it does not answer."""
     if node == access.here:
         return query_here(access.host, path, size)
     try:

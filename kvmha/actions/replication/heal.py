@@ -210,15 +210,10 @@ class Discard:
         """Have another node do its part, and tell whether it has."""
         try:
             done = self._access.run(node, *self._peer_words(), "--json", timeout=REMOTE_TIMEOUT_S)
-        except CommandError as error:
+            result = from_plain(PeerResult, json.loads(done.out))
+        except (CommandError, ValueError) as error:
             self._report(f"{node}: {error}")
             return False
-        try:
-            result = from_plain(PeerResult, json.loads(done.out))
-        except ValueError:
-            # Before 0.2.0 the lines for people follow the JSON.
-            self._report((done.out.splitlines()[1:] or [f"{node}: done"])[-1])
-            return True
         self._report_part(node)
         for open_command in result.open_commands:
             self._leave_connection(open_command)

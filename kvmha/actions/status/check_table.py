@@ -177,7 +177,7 @@ def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:
             age_s, node = max(known)
             ages.append(f" (reported by {node} {format_duration(age_s if age_s < 60 else age_s // 60 * 60)} ago)")
         else:
-            # A node of an earlier version reports only its files, and renews that time twice a day.
+            # Without a report there is only the list of the files that a node lacks.
             ages.append(" (by the node's last report)")
     return ages
 

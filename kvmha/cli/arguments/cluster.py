@@ -177,13 +177,8 @@ def _add_check(verbs: Any) -> None:
     facts_parser.add_argument(
         "--measure", action="store_true", help="with --host: also measure how fast the guests' file systems write"
     )
-    facts_parser.add_argument(
-        "--format",
-        type=int,
-        choices=(1, 2),
-        default=1,
-        help="1 is read by every release (default); 2 has what all rules need, such as the guests' disks",
-    )
+    # There is one format. Nodes of 0.4.0 and their manual give this option.
+    facts_parser.add_argument("--format", choices=("1", "2"), help=argparse.SUPPRESS)
     facts_parser.add_argument("--of-definition", action="store_true", help=argparse.SUPPRESS)
     facts_parser.set_defaults(handler=_print_facts)
     watch = verbs.add_parser(

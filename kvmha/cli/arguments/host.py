@@ -34,7 +34,7 @@ def add(subparsers: Any) -> None:
         metavar="FILE",
         action="append",
         default=[],
-        help="the output of `kvmha cluster facts --host --format 2` on another node; once for each node",
+        help="the output of `kvmha cluster facts --host` on another node; once for each node",
     )
     check.add_argument(
         "--measure",

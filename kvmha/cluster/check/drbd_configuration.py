@@ -402,7 +402,7 @@ def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
                     ),
                 )
             elif not max_peers.keys() >= set(resource.devices):
-                reason = "metadata not read (run this check there, or give facts of --format 2)"
+                reason = "metadata not read (run this check there, or give --facts)"
                 yield Unknown(subject=subject, message=node.why_unknown.get("drbd_max_peers", reason))
 
 

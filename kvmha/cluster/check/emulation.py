@@ -69,7 +69,6 @@ RULES = (
         area=AREA,
         needs=(CIB, NODES),
         find=_check_emulated_guest,
-        reads=("is_emulated",),
         looks_at="The type of each guest, in its definition and as it runs.",
         why="A guest that was made without KVM stays emulated.",
     ),

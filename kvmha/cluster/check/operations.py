@@ -247,7 +247,6 @@ RULES = (
         area=AREA,
         needs=(CIB,),
         find=_check_lock_timeout,
-        reads=("lock_s",),
         looks_at="The timeout of start against the time for which a server keeps the locks of a lost node.",
         why="Fencing does not end a node's lease; a guest whose starts have failed stays down.",
     ),

@@ -12,7 +12,6 @@ from kvmha.policy.node_facts import (
     COROSYNC,
     FENCE_DEVICE,
     NAME_SERVER,
-    NOT_TOLD,
     QUORUM_DEVICE,
     STORAGE_SERVER,
     TIME_SERVER,
@@ -52,7 +51,7 @@ def _check_nodes(facts: Facts) -> Iterator[RuleResult]:
         if node is None:
             yield Unknown(subject=name, message="not asked (run this check there, or give --facts or --via)")
         elif node.servers is None:
-            yield Unknown(subject=name, message=node.why_unknown.get("servers", NOT_TOLD))
+            yield Unknown(subject=name, message=node.why_unknown.get("servers", "servers not known"))
         else:
             own = [
                 each for each in node.servers if each.role == TIME_SERVER or (each.role, each.host) not in configured

@@ -70,7 +70,7 @@ class Rule(Record):
     needs: tuple[str, ...] = ()
     """Which of RING, CIB and NODES it cannot do without."""
     reads: tuple[str, ...] = ()
-    """The fields of definitions and disks that it judges, and that facts of an older format lack."""
+    """The fields that it judges whose defaults would pass for facts, where a node has not told them."""
 
 
 class Finding(Record):

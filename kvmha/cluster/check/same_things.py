@@ -105,7 +105,6 @@ RULES = (
         area=AREA,
         needs=(CIB, NODES),
         find=_check_local_disk,
-        reads=("places",),
         looks_at="What each written disk lies on, on each node that may run its guest: shared storage, a file system "
         "of the node, a volume group or a disk.",
         why="A file or volume of the same name on another node is an old copy.",
@@ -125,7 +124,6 @@ RULES = (
         area=AREA,
         needs=(CIB, NODES),
         find=_check_secret_differs,
-        reads=("secrets",),
         looks_at="The values of libvirt's secrets that guests name, by digests that are keyed with corosync's key.",
         why="A mistyped passphrase shows only at the failover.",
     ),

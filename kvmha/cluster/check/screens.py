@@ -59,7 +59,6 @@ RULES = (
         area=AREA,
         needs=(CIB, NODES),
         find=_check_open_screen,
-        reads=("open_screens",),
         looks_at="VNC and SPICE of each guest, in its definition and as it runs: a port without a password.",
         why="Screen and keyboard are root in most guests. `kvmha guest console` needs no port.",
     ),

@@ -114,7 +114,7 @@ def gather_hosts_facts(
         if name not in by_node:
             on_query(name)
             argv = access.argv(name, "kvmha", "cluster", "facts", "--host", "--node", name, *options)
-            by_node[name] = query_node(host, name, argv, timeout=timeout, newer=("--format", "2"))
+            by_node[name] = query_node(host, name, argv, timeout=timeout)
     nodes = tuple(by_node.values())
     return configuration.replace(source=LIVE, nodes=nodes, drbd=drbd_facts(nodes))
 
@@ -178,4 +178,4 @@ def _gather_live_facts(
 def _query_other_node(access: NodeAccess, name: str, via: str | None) -> NodeFacts:
     words = ("kvmha", "cluster", "facts", "--node", name)
     argv = (*(word.replace("%n", name) for word in shlex.split(via)), *words) if via else access.argv(name, *words)
-    return query_node(access.host, name, argv, newer=("--format", "2"))
+    return query_node(access.host, name, argv)

@@ -16,30 +16,33 @@ if TYPE_CHECKING:
 PEER_TIMEOUT_S = 60.0
 """Seconds for a node to report its facts: a dozen commands there, and ssh."""
 
-USAGE_ERROR = 2
+ALL_FACTS = ("--format", "2")
+"""Without this option kvmha 0.4.0 prints only a part of its facts."""
 
 
-def query_node(
-    host: Host, name: str, argv: tuple[str, ...], *, timeout: float = PEER_TIMEOUT_S, newer: tuple[str, ...] = ()
-) -> NodeFacts:
-    """Return the facts of another node, which this command prints; if the node cannot be reached, all are unknown.
-
-    ``newer`` are options that the kvmha of that node may not have yet.
-    """
+def query_node(host: Host, name: str, argv: tuple[str, ...], *, timeout: float = PEER_TIMEOUT_S) -> NodeFacts:
+    """Return the facts of another node, which this command prints; if the node cannot be reached, all are unknown."""
     try:
-        done = host.run(*argv, *newer, timeout=timeout, ok=(0, USAGE_ERROR) if newer else (0,))
-        return parse_node_facts(json.loads((done if done.rc == 0 else host.run(*argv, timeout=timeout)).out))
+        return parse_node_facts(json.loads(host.run(*argv, *ALL_FACTS, timeout=timeout).out))
     except CommandError as error:
         reason = str(error)
     except ValueError:
         reason = f"{argv[0]}: not the output of kvmha cluster facts"
-    return NodeFacts(node=name, why_unknown=dict.fromkeys(NodeFacts._fields, f"cannot reach the node: {reason}"))
+    return _make_unknown(name, f"cannot reach the node: {reason}")
+
+
+def _make_unknown(name: str, reason: str) -> NodeFacts:
+    return NodeFacts(node=name, why_unknown=dict.fromkeys(NodeFacts._fields, reason))
 
 
 def read_facts_file(host: Host, path: str) -> NodeFacts:
     """Return the facts of a node from a file. Raises UserError."""
     try:
-        return parse_node_facts(json.loads(host.read_user_text(path)))
+        values = json.loads(host.read_user_text(path))
+        facts = parse_node_facts(values)
+        if "servers" not in values:
+            return _make_unknown(facts.node, f"{path} has only a part of its facts (add {' '.join(ALL_FACTS)} there)")
+        return facts
     except OSError as error:
         raise cannot_read(path, error) from error
     except ValueError:

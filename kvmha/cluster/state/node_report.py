@@ -16,9 +16,9 @@ from kvmha.cluster.facts.from_files import guest_facts, with_node_settings
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.host import CommandError
 from kvmha.policy import start_files
-from kvmha.policy.node_facts import FORMATS, NodeFacts, format_node_facts, parse_node_facts
+from kvmha.policy.node_facts import NodeFacts, parse_node_facts
 from kvmha.policy.start_files import CLOCK_AHEAD_S, FRESH_S
-from kvmha.record import Record
+from kvmha.record import Record, plain
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
 from kvmha.tools.pacemaker import attrd_updater
@@ -66,7 +66,7 @@ def publish_report(host: Host, node: NodeFacts) -> None:
 
 
 def _format_report(node: NodeFacts, at: float) -> str:
-    text = json.dumps({"version": VERSION, "at": at, "facts": format_node_facts(node, FORMATS[-1])})
+    text = json.dumps({"version": VERSION, "at": at, "facts": plain(node)})
     return base64.b64encode(zlib.compress(text.encode())).decode()
 
 

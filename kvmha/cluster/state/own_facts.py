@@ -17,7 +17,7 @@ from kvmha.cluster.state.node_report import publish_report
 from kvmha.cluster.state.servers import gather_servers
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.policy.node_facts import format_node_facts
+from kvmha.record import plain
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from kvmha.policy.node_facts import NodeFacts
 
 
-def report_node(host: Host, name: str | None, *, version: int, is_dry_run: bool = False) -> Any:
-    """Return this node's facts as JSON values of a format, and publish the files that the node lacks.
+def report_node(host: Host, name: str | None, *, is_dry_run: bool = False) -> Any:
+    """Return this node's facts as JSON values, and publish the files that the node lacks.
 
     ``name`` is the node's name in the cluster, where the caller knows it.
     """
@@ -41,16 +41,14 @@ def report_node(host: Host, name: str | None, *, version: int, is_dry_run: bool 
     node = gather_own_node(host, name, configuration)
     if cib is not None and not is_dry_run:
         try_publish(host, name, cib, facts_from_files(cib=cib, nodes=(node,)))
-    # An older kvmha on another node refuses fields that it does not know.
-    values = format_node_facts(node, version)
-    return {field: value for field, value in values.items() if value or field not in ("secret_files", "host")}
+    return plain(node)
 
 
-def report_host(host: Host, name: str | None, *, version: int, measures: bool) -> Any:
-    """Return this host's facts for ``kvmha host check`` as JSON values of a format."""
+def report_host(host: Host, name: str | None, *, measures: bool) -> Any:
+    """Return this host's facts for ``kvmha host check`` as JSON values."""
     configuration = read_configuration(host, None, _query_cib(host))
     name = name or own_name(host, configuration.node_names)
-    return format_node_facts(gather_own_host(host, name, configuration, measures=measures), version)
+    return plain(gather_own_host(host, name, configuration, measures=measures))
 
 
 def publish(host: Host, name: str | None, *, is_dry_run: bool = False) -> None:

@@ -103,7 +103,7 @@ def _list_targets(description: ClusterDescription, node: Node, other: Node, new:
 
 
 def _query_blocked(shell: RootShell, node: str, by_host: Mapping[str, Mapping[Target, str]]) -> list[Target]:
-    """Return the targets that a node does not reach; none if it cannot try them, as with an older kvmha."""
+    """Return the targets that a node does not reach; none if it cannot try them."""
     targets = [target for each in by_host.values() for target in each]
     if not targets:
         return []

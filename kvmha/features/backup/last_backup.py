@@ -54,7 +54,7 @@ WAIT_LIMIT_S = 1800.0
 """For another backup of the node to end, and for the cluster to stop a guest and what needs it."""
 
 SENDS_CHANGES = "KVMHA_SEND_CHANGES"
-"""The variable that asks another node for ``sends_changes``: one of an earlier release would refuse an option."""
+"""The variable that asks another node for ``sends_changes``."""
 
 # For a start or a stop of the guest to end, and for nodes to join, as after a boot.
 SETTLE_LIMIT_S = 180.0

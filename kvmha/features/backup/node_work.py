@@ -31,7 +31,7 @@ LOCK = "/run/kvmha/backup.lock"
 def marked_backup(host: Host, guest: str) -> Iterator[None]:
     """Within ``only_work``, mark that this node backs up a guest. The mark vanishes with the node. Raises CommandError.
 
-    The status reads it, also on older nodes.
+    The status reads it.
     """
     mark = Attribute.named(RUNNING + guest)
     # It is the timer that ends the backup of a process that is killed.

@@ -39,7 +39,6 @@ from kvmha.tools.pacemaker import cib
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-    from typing import Any
 
     from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
     from kvmha.host import Host
@@ -54,9 +53,6 @@ STORE_COMMAND = ("nice", "-n", "15", "ionice", "--class", "idle", "kvmha", "back
 
 STORE_LIMIT_S = 7 * 86_400.0
 
-ANSWERED = ("id", "guest", "uuid", "at", "is_frozen", "checkpoint", "disks")
-ANSWERED_COST = ("bytes_read", "bytes_stored", "seconds")
-"""The fields of backup and cost in the answer: an older node refuses others."""
 
 WATCH_INTERVAL_S = 1.0
 POOL_INTERVAL_S = 30.0
@@ -114,7 +110,7 @@ def back_up_by_peer(
                 "at": at,
                 "is_prepared": is_prepared,
             }
-            return reader, *_store_on(nodes[reader], order, request)
+            return reader, *_store_on(nodes[reader], order)
     except thin_replicas.NotThinError:
         return None
     except (CommandError, UserError) as error:
@@ -175,16 +171,14 @@ def _only_base(nodes: Iterable[Host], guest: str, new_id: str) -> Iterator[None]
                 snapshot_volumes.remove_snapshots(node, (old for old in outdated if old.snapshot.kind == BACKUP))
 
 
-def _store_on(node: Host, order: Mapping[str, object], request: BackupRequest) -> tuple[Backup, BackupCost]:
+def _store_on(node: Host, order: Mapping[str, object]) -> tuple[Backup, BackupCost]:
     """Run ``store_snapshot`` on another node. Raises InterruptedBackup, CommandError."""
     output = node.run(*STORE_COMMAND, timeout=STORE_LIMIT_S, given=json.dumps(order)).out
     try:
         answer = json.loads(output.strip().rpartition("\n")[2])
         if "interrupted" in answer:
             raise InterruptedBackup(answer["interrupted"])
-        if request.is_full and "warning" not in answer:
-            raise CommandError(("kvmha",), "on the other node is too old for a full backup")
-        cost = from_plain(BackupCost, answer["cost"]).replace(warning=answer.get("warning", ""))
+        cost = from_plain(BackupCost, answer["cost"]).replace(warning=answer["warning"])
         return from_plain(Backup, answer["backup"]), cost
     except (KeyError, TypeError, ValueError):
         raise CommandError(("kvmha",), "on the other node gave no answer (is it the same version?)") from None
@@ -205,7 +199,9 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
         uuid = order["uuid"]
         resources = order["resources"]
         files = {name: bytes.fromhex(content) for name, content in order["files"].items()}
-        request = from_plain(BackupRequest, order.get("request", {}))
+        request = from_plain(BackupRequest, order["request"])
+        at = order["at"]
+        prepared = Preparation() if order["is_prepared"] else None
         suffix = "" if order["is_identical"] else f"@{own_name(host)}"
     except (AttributeError, KeyError, TypeError, ValueError):
         raise UserError(
@@ -230,21 +226,15 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
         base=base.id if base else None,
         checkpoint=CHECKPOINT + snapshot.id + suffix,
         disks=tuple(_disk_views(host, stored, older)),
-        at=order.get("at", snapshot.at),
+        at=at,
     )
-    prepared = Preparation() if order.get("is_prepared") else None
     try:
         with lvm.activated(host, stored.volumes.values()):
             watch = _Watch(host, stored, resources, heartbeat)
             backup, cost = store_view(host, restic, view, watch=watch.check, request=request, prepared=prepared)
     except InterruptedBackup as error:
         return json.dumps({"interrupted": str(error)})
-    answer = {"backup": _only(plain(backup), ANSWERED), "cost": _only(plain(cost), ANSWERED_COST)}
-    return json.dumps({**answer, "warning": cost.warning})
-
-
-def _only(values: Mapping[str, Any], names: Collection[str]) -> dict[str, Any]:
-    return {name: value for name, value in values.items() if name in names}
+    return json.dumps({"backup": plain(backup), "cost": plain(cost), "warning": cost.warning})
 
 
 def _disk_views(host: Host, stored: StoredSnapshot, older: Mapping[str, lvm.ThinVolume]) -> Iterator[DiskView]:

@@ -1,4 +1,4 @@
-"""What a node answers to the runner of a drill on another node. Runners of earlier versions ask in the same way."""
+"""What a node answers to the runner of a drill on another node."""
 
 from __future__ import annotations
 

@@ -175,7 +175,7 @@ class LevelCheck:
             facts = fence_trials.gather_facts(host)
             fence_trials.record_level_test(host, facts, test)
             if test.result == PASSED and test.off_s:
-                # Nodes of earlier versions read only this.
+                # For the age of the last power cycle of each path, in fence prove and the metrics.
                 used = {(device, test.target, test.tester) for device in test.options}
                 paths = [path for path in fence_trials.fence_paths(facts) if path.way in used]
                 trials = [fencing_proof.power_cycle_trial(path, at=test.ended_at) for path in paths]

@@ -95,7 +95,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         guest = PoolGuest(operation, store, order.name, "clone", arguments, fields)
         guest.pools.storage(values.get("pool", ""))
         origin.enter_context(guest.pools.hold(order.origin, options.command))
-        guest.hold_disks()
+        guest.read_cluster()
         source = order.origin
         stamp = query_stamp(store, order.origin)
         # Without fields the files count among the options, as earlier releases have noted such an order.

@@ -60,7 +60,6 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
     if node == access.here and stdio is None:
         return open_here(host, name, kind, takes_over=takes_over)
     if kind == SERIAL:
-        # A node of an older release would refuse options for these.
         variables = [f"SUDO_USER={find_author(host).name}"]
         if os.environ.get(console_holder.REPORT_TAKEN):
             variables.append(f"{console_holder.REPORT_TAKEN}=1")

@@ -187,7 +187,6 @@ class _Creation:
         new = self.new
         guest = PoolGuest(self._operation, store, new.name, "create", self._arguments, new.fields)
         guest.pools.storage(new.pool)
-        guest.hold_disks()
         password = ", its password" if "password-file" in new.seed else ""
         guest.set_source(f"its image{password} or a file for cloud-init", self._query_stamp())
         if added := guest.find_added():

@@ -62,7 +62,6 @@ def set_login(host: Host, name: str, assignments: Sequence[str], options: Change
         for work in unfinished.find(store.live, [name]):
             if work.kind != unfinished_work.LOGIN:
                 raise UserError(unfinished_work.describe(work))
-        overwritten_disks.claim_disks(host, operation, name)
         written = {target: 0 for target, disk in parse_hard_disks(xml).items() if disk.is_written}
         disks = overwritten_disks.find_guest_disks(host, name, written)
         _refuse_without_libguestfs(name)

@@ -87,7 +87,7 @@ def import_guest(host: Host, order: ImportOrder, options: ChangeOptions) -> Impo
             run = _Import(operation, store, source, order)
             # Only the source tells the guest's name.
             stack.enter_context(operate(host, options.command, run.guest.name))
-            run.guest.hold_disks()
+            run.guest.read_cluster()
             if run.is_added():
                 return ImportOutcome(addition=Addition(guest=run.guest.name, result="unchanged"))
             run.check()

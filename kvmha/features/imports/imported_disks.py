@@ -118,7 +118,7 @@ class ImportedGuest(PoolGuest):
             for disk in useless:
                 self.options.report(f"{self.name}: {disk.name} is deleted: {self._describe_useless(disk)}")
                 self.pools.delete(disk)
-            self._read_cluster()
+            self.read_cluster()
         self.disks = tuple(self.pools.reserve(disk) for disk in self.disks)
         self.report_disks()
 
@@ -157,7 +157,7 @@ class ImportedGuest(PoolGuest):
             self._record(str(source.size), disk)
 
     def _refuse_full(self, pool: str) -> None:
-        self._read_cluster()
+        self.read_cluster()
         percent = max((use.percent for use in self.pools.storage(pool).query_use()), default=0.0)
         if percent > FULL_PERCENT:
             problem = "so the copy has stopped, as its guests need the rest (free some space in the pool)"

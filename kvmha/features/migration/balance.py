@@ -75,7 +75,7 @@ class Balance:
         with operate(self.host, "balance", is_dry_run=self.is_dry_run) as operation:
             context = self._query_free_cluster()
             if not self.is_dry_run:
-                operation.hold_old_lock("balance", _list_online(context), "another kvmha balance runs")
+                operation.hold_lock("balance", _list_online(context), "another kvmha balance runs")
             self._measure(context, GLANCE_S)
             for move, objection in balance.plan_home_moves(self._read_situation(), self.loads):
                 if objection:

@@ -70,7 +70,7 @@ def _has_owner(host: Host, root: Element, status: ClusterStatus) -> bool:
     held = shutdown_hold.list_held(root)
     if any(ATTRIBUTE in node.attributes for node in online):
         return True
-    # An earlier version holds the guests of a drained node, and has no attribute for that.
+    # A node holds the guests also where it cannot write that attribute.
     if any(resource.name in held and resource.nodes and resource.is_managed for resource in status.resources):
         return True
     try:

@@ -161,7 +161,7 @@ def _refuse_unreachable(access: NodeAccess, nodes: list[str]) -> None:
         try:
             access.run(node, "kvmha", "cluster", "shutdown", "--help", timeout=LOGIN_TIMEOUT_S)
         except CommandError as error:
-            remedy = "check that root can log in there by ssh, and that kvmha there is up to date"
+            remedy = "check that root can log in there by ssh, and that kvmha is installed there"
             raise UserError(about(node, f"cannot be shut down from here: {error}"), remedy, UNCHANGED) from None
 
     run_parallel(*(partial(check, node) for node in nodes))

@@ -1,7 +1,7 @@
 """Have DRBD authenticate its peers, as soon as every node can.
 
 Invariant: no node begins to ask for the secret unless all nodes are online and have said that they would follow, or
-another one asks for it already. An earlier version says nothing, so a cluster with one stays as it is. Two sides that
+another one asks for it already. kvmha 0.4.0 says nothing, so a cluster with such a node stays as it is. Two sides that
 differ stay connected, but do not connect anew; the replica's monitor tries again until they agree.
 """
 

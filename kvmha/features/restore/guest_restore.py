@@ -126,7 +126,6 @@ def restore_guest(
     with claim_guests(repository.host, options, order.new_name or stored.backup.guest) as (operation, store):
         guest = _NewGuest(operation, store, stored, order)
         guest.pools.storage(order.pool)
-        guest.hold_disks()
         added = guest.find_restored(is_one_of_all=bool(others))
         return RestoredGuest(addition=added) if added else _Restore(guest, repository, order, others, say).run(confirm)
 

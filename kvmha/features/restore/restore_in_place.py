@@ -78,7 +78,7 @@ def restore_in_place(
     targets = stored_disks.choose_targets(backup, order.disks)
     remedy = f"its disks may be half written, and the cluster keeps it stopped until they are restored: {order.command}"
     with operate(host, "backup restore", guest, details=backup.id, remedy=remedy, is_dry_run=is_dry_run) as operation:
-        overwritten_disks.claim_disks(host, operation, guest)
+        operation.check_unfinished(cib.query_document(host))
         objections = tuple(f"{guest}: {text}" for text in _find_objections(host, restic, backup, targets))
         disks = _find_disks(host, backup, targets, order)
         is_whole = len(targets) == len(backup.disks)
@@ -178,7 +178,7 @@ def _find_disks(host: Host, backup: Backup, targets: Sequence[str], order: InPla
 
 
 def _refuse_changed_disks(host: Host, backup: Backup, order: InPlaceOrder, disks: tuple[GuestDisk, ...]) -> None:
-    """The question may have stood there for an hour, and virsh and older nodes know of no claim."""
+    """The question may have stood there for an hour, and virsh knows of no claim."""
     if _find_disks(host, backup, [disk.target for disk in disks], order) != disks:
         problem = "not restored: its disks have changed in the meantime (run the command again)"
         raise UserError(about(backup.guest, problem))

@@ -89,7 +89,7 @@ def find_at_home(guests: Iterable[HomeGuest], replica: Replica) -> HomeGuest | N
 
 
 def query_home(standby: Standby) -> None:
-    """Record the same by asking, for a home that cannot log in here or is older; and how far its copies are.
+    """Record the same by asking, for a home that cannot log in here; and how far its copies are.
 
     Silence changes nothing. Raises UserError, CommandError.
     """

@@ -1,4 +1,7 @@
-"""The claim of a command of either site on a guest or its replica, with the lock that older releases take for it."""
+"""The claim of a command of either site on a guest or its replica.
+
+A lock goes with it: the claim of a pull or a rehearsal holds up no update, and so neither another pull nor a switch.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,7 @@ def claim_guest(
     with operate(host, verb, guest, kind=kind, wait_s=wait_s, say=say, is_background=is_background) as operation:
 
         def hold_lock() -> contextlib.AbstractContextManager[None]:
-            operation.hold_old_lock(f"{side}-{guest}", nodes, about(guest, WORK[side]))
+            operation.hold_lock(f"{side}-{guest}", nodes, about(guest, WORK[side]))
             return contextlib.nullcontext()
 
         with lock.hold_when_free(host, hold_lock, wait_s, say, meanwhile=meanwhile):

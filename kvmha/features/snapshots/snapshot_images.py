@@ -103,7 +103,8 @@ class GuestImages:
         host = self._host
         guest = self.guest
         # QEMU itself keeps other nodes from the images of a guest that runs here.
-        hold_disks(operation, cluster if self.identity is None else None, guest)
+        online = [node.name for node in cluster.members if node.is_online]
+        operation.hold_disks_lock(guest, online if self.identity is None else ())
         if self.identity is None:
             overwritten_disks.refuse_running(host, guest_watch.gather_snapshot(host, guest), guest)
         elif self.libvirt.backup_socket(self.identity) is not None:
@@ -168,11 +169,6 @@ class GuestImages:
         """Bring an image of a guest that is kept stopped back to a snapshot; it has at least that size afterwards."""
         with self._open(target, write=True) as image:
             image.apply(stored.names[target], size)
-
-
-def hold_disks(operation: Operation, cluster: ClusterSnapshot | None, guest: str) -> None:
-    """Keep other snapshots and older commands from a guest's disks: in the cluster, or without one on this node."""
-    operation.hold_disks_lock(guest, [node.name for node in cluster.members if node.is_online] if cluster else ())
 
 
 class _Space(Record):

@@ -115,8 +115,6 @@ class SnapshotRestore:
         self._guest = guest = snapshot.guest
         self._defined = GuestImages(host, document, guest, as_defined=True).disks
         self._images = images = GuestImages(host, document, guest, as_defined=True, xml=earlier.xml if earlier else "")
-        # Any node can write to a shared image.
-        snapshot_images.hold_disks(operation, cluster if images.disks else None, guest)
         without = snapshot_images.list_not_replicated(images.definition)
         replicated = parse_hard_disks(images.definition).keys() - set(without)
         disks = thin_replicas.find_disks(host, guest, images.definition, without) if replicated else ()

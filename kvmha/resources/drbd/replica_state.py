@@ -53,7 +53,7 @@ SETTINGS = ("drbdconf", "node_map", "stale_data_guard", "adjust_master_score")
 """The parameters that a plain clone keeps in the state file, for whoever holds the Primary role."""
 
 STEPPED_DOWN = "stepped-down"
-"""The notice of a replica that was demoted while its I/O waited for a fencing. Older versions ignore it."""
+"""The notice of a replica that was demoted while its I/O waited for a fencing."""
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 

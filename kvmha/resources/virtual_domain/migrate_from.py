@@ -81,7 +81,7 @@ def _find_arrived_guest(agent: VirtualDomain) -> GuestIdentity:
         named = [guest for guest in unclaimed if qemu_process.is_same_guest(expected, guest)]
         if named:
             return named[0]
-    # Its source runs an older agent, or libvirt refused the mark.
+    # libvirt has refused the mark.
     arrived = [guest for guest in unclaimed if _has_arrived(host, guest)]
     return arrived[0] if len(arrived) == 1 else expected or agent.read_definition().guest
 

@@ -330,10 +330,9 @@ def test_nothing_is_published_without_a_cluster(capsys):
     assert run("facts", host=host) == 0
 
 
-def test_facts_have_later_fields_only_for_who_asks_for_them(capsys):
+def test_facts_are_whole_whichever_format_is_asked_for(capsys):
     fields = []
-    for options in ((), ("--format", "2")):
+    for options in ((), ("--format", "1"), ("--format", "2")):
         assert run("facts", *options, host=Node("n2")) == 0
         fields.append(set(json.loads(capsys.readouterr().out)["definitions"][0]))
-    assert fields[0] == {"path", "name", "uuid", "memory_mib", "digest", "needs", "missing", "error"}
-    assert fields[1] - fields[0] >= {"lock_s", "claims", "is_judged"}
+    assert fields[0] == fields[1] == fields[2] >= {"lock_s", "claims", "is_judged"}

@@ -125,12 +125,6 @@ def test_missing_files_and_room_need_override(cluster, capsys, monkeypatch):
     put(cluster, "add", "/root/web1.xml", "--override")
 
 
-def test_an_older_node_is_upgraded_first(cluster, capsys, libvirts):
-    libvirts["n2"].is_outdated = True
-    assert run(cluster, "add", "/root/web1.xml", "--force") == 2
-    assert "(upgrade kvmha on every node first); nothing was changed" in capsys.readouterr().err
-
-
 def test_a_configuration_that_pacemaker_cannot_send_is_refused(cluster, capsys):
     import random
 

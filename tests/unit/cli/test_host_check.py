@@ -67,9 +67,7 @@ def test_other_nodes_are_asked_by_ssh_and_compared(capsys):
     disk = GuestDisk(definition="/etc/kvmha/guests/web1.xml", target="vda", layers=(layer,))
     facts = NodeFacts(node="n2", host=HostFacts(disks=(disk,), running=()))
     for name, options, answer in (
-        # n2 has a kvmha that knows only the first format.
-        ("n2", ("--format", "2"), (2, "", "unrecognized arguments: --format 2")),
-        ("n2", (), json.dumps(plain(facts))),
+        ("n2", ("--format", "2"), json.dumps(plain(facts))),
         ("n3", ("--format", "2"), (255, "", "no route")),
     ):
         host.commands[ssh.argv(name, "kvmha", "cluster", "facts", "--host", "--node", name) + options] = answer

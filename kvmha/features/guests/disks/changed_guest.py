@@ -11,7 +11,7 @@ from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.pools import held_disks
-from kvmha.actions.pools.cluster_pools import ClusterPools, list_members
+from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.description.guest_sizes import drbd_resource
 from kvmha.cluster.description.resource_ids import drbd_primary_id
@@ -288,5 +288,4 @@ def claim_guest(host: Host, name: str, options: ChangeOptions, *words: str) -> I
     """Give a guest within the frame of a command with these words. Raises UserError."""
     with operate(host, options.command, name, details=" ".join(words), is_dry_run=options.is_dry_run) as operation:
         change.read_kept_definition(query_cluster(host), name)
-        operation.hold_disks_lock(name, list_members(safety.query_status(host)))
         yield GuestDisks(host, name, options, operation)

@@ -28,19 +28,18 @@ KEPT = PersistentDomain(identity=IDENTITY, xml=XML, starts_with_host=True, is_sa
 class OtherLibvirt:
     """The libvirt of another node."""
 
-    def __init__(self, modules=("running_command.py",), images=("web1.qcow2",)):
-        self.folders = {other_nodes.DEFINITIONS_MODULE[0]: modules, "/srv": images}
+    def __init__(self, images=("web1.qcow2",)):
+        self.folders = {"/srv": images}
         self.is_silent = False
         self.lacks_machine = ""
 
     def read_folder(self, path):
-        if self.is_silent:
-            raise LibvirtUnreachable("is not reachable")
         names = self.folders.get(path)
         return None if names is None else Folder(free_bytes=0, names=names)
 
     def domain(self, _guest):
-        return None
+        if self.is_silent:
+            raise LibvirtUnreachable("is not reachable")
 
     def links(self):
         return ("br0", "lo")
@@ -78,19 +77,8 @@ def test_a_node_with_an_older_qemu_lacks_the_machine_type(query):
     assert query(there).missing[-1] == "machine type pc-q35-7.2"
 
 
-def test_an_older_kvmha_is_known_by_its_modules(query):
-    assert query(OtherLibvirt(modules=("cib.py",))).is_outdated
-    there = OtherLibvirt()
-    del there.folders[other_nodes.DEFINITIONS_MODULE[0]]
-    assert not query(there).is_outdated
-
-
-def test_the_file_is_the_one_that_0_3_0_has_brought(checkout):
-    assert (f"{checkout}/kvmha", "running_command.py") == other_nodes.DEFINITIONS_MODULE
-
-
-def test_the_file_stays_where_nodes_of_064374f5_search_for_it(checkout):
-    assert (checkout / "kvmha/tools/guest_definitions.py").is_file()
+def test_the_file_stays_without_which_a_node_of_0_4_0_takes_this_one_for_too_old(checkout):
+    assert (checkout / "kvmha/tools/pacemaker/guest_definitions.py").is_file()
 
 
 def test_a_domain_that_starts_with_its_host_is_known(query):

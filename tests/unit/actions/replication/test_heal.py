@@ -164,7 +164,7 @@ def test_json_is_one_object_whatever_is_done(host, capsys):
 @pytest.mark.parametrize(
     ("answer", "line"),
     [
-        pytest.param('{"resource": "r1"}\nn2: discards its changes\n', "n2: discards its changes", id="older-kvmha"),
+        pytest.param('{"open_commands": []}', "n2: discards its changes, and waits for its peer", id="done"),
         pytest.param(
             json.dumps({"open_commands": [{"node": "n2", "command": "drbdadm connect r1:n3"}]}),
             "n2: once it is connected to its peer, run on n2: drbdadm connect r1:n3",

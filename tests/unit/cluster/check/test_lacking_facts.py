@@ -8,17 +8,23 @@ import pytest
 
 from kvmha.cluster import check
 from kvmha.cluster.facts import LIVE, facts_from_files
-from kvmha.policy.node_facts import NOT_TOLD, NodeFacts, format_node_facts, parse_node_facts
+from kvmha.cluster.state.node_query import read_facts_file
+from kvmha.policy.node_facts import NodeFacts, parse_node_facts
+from kvmha.record import plain
+from tests.fakes import FakeHost
 from tests.unit.cluster.check import examples
 from tests.unit.cluster.check.test_rules import BREAKS
 
 
-def in_format(node, version):
-    return parse_node_facts(json.loads(json.dumps(format_node_facts(node, version))))
+def as_told_by_0_4_0(node):
+    values = json.loads(json.dumps(plain(node)))
+    for definition in values["definitions"] or ():
+        del definition["unsafe_caches"], definition["runs_with_unsafe_cache"]
+    return parse_node_facts(values)
 
 
 LOSSES = {
-    "format 1": lambda nodes: tuple(in_format(node, 1) for node in nodes),
+    "kvmha 0.4.0": lambda nodes: tuple(map(as_told_by_0_4_0, nodes)),
     "not asked": lambda _nodes: (),
     "not reached": lambda nodes: tuple(
         NodeFacts(node=node.node, why_unknown=dict.fromkeys(NodeFacts._fields, "cannot reach it")) for node in nodes
@@ -44,17 +50,11 @@ def test_a_break_is_found_or_its_rule_is_named_as_not_checked(loss):
     assert [rule.id for rule in check.RULES if rule.id in BREAKS and find_silent(rule, LOSSES[loss])] == []
 
 
-def test_two_guests_on_one_disk_are_not_checked_with_facts_of_format_1():
-    facts = examples.facts("three", BREAKS["same-disk"][1])
-    nodes = tuple(in_format(node, 1 if node.node == "n2" else 2) for node in facts.nodes)
-    conf, cib = examples.texts("three", examples.Change())
-    (unchecked,) = check.check(facts_from_files(conf=conf, cib=cib, nodes=nodes, source=LIVE)).unknown
-    assert (unchecked.subject, unchecked.message) == ("n2", NOT_TOLD)
-    assert {"same-disk", "same-mac", "lock-timeout", "alert-conf"} <= set(unchecked.rules)
-
-
-def test_a_field_that_format_2_has_got_later_is_not_known_of_an_earlier_release():
-    values = json.loads(json.dumps(format_node_facts(examples.facts("three").nodes[0], 2)))
-    assert parse_node_facts(values).why_unknown == {}
-    del values["definitions"][0]["open_screens"]
-    assert parse_node_facts(values).why_unknown == {"open_screens": NOT_TOLD}
+def test_a_file_with_a_part_of_the_facts_passes_no_rule():
+    values = plain(examples.facts("three").nodes[0])
+    del values["servers"]
+    host = FakeHost()
+    host.files["n1.json"] = json.dumps(values).encode()
+    facts = read_facts_file(host, "n1.json")
+    assert (facts.node, facts.definitions) == ("n1", NodeFacts(node="n1").definitions)
+    assert facts.why_unknown["definitions"] == "n1.json has only a part of its facts (add --format 2 there)"

@@ -1,4 +1,4 @@
-"""A cluster that needs one of its own guests: from a description, from what nodes read, and from older nodes."""
+"""A cluster that needs one of its own guests: from a description, and from what nodes read."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from kvmha.cluster import check
 from kvmha.cluster.check import own_servers
 from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.facts import facts_from_description
-from kvmha.cluster.state.node_query import query_node
 from kvmha.cluster.state.servers import SERVER_OF_MOUNT, gather_servers
 from kvmha.host import CommandTimeout
-from kvmha.policy.node_facts import SERVICE, Server, format_node_facts, parse_node_facts
+from kvmha.policy.node_facts import SERVICE, Server, parse_node_facts
+from kvmha.record import plain
 from tests.fakes import FakeHost
 from tests.unit.cluster.check import examples
 
@@ -67,9 +67,7 @@ def live(files, *, dns=None, fence="10.77.9.11"):
     host.files = {path: text.encode() for path, text in files.items()}
     host.commands.update({("getent", "ahosts", name): answer for name, answer in (dns or {}).items()})
     first = facts.nodes[0].replace(servers=gather_servers(host, facts))
-    return facts.replace(
-        nodes=(parse_node_facts(json.loads(json.dumps(format_node_facts(first, 2)))), *facts.nodes[1:])
-    )
+    return facts.replace(nodes=(parse_node_facts(json.loads(json.dumps(plain(first)))), *facts.nodes[1:]))
 
 
 OWN_DNS = {"/etc/resolv.conf": "# by hand\nnameserver 10.77.0.53\n"}
@@ -137,15 +135,3 @@ def test_only_storage_that_guests_need(point, disk_server, portal, is_found):
 )
 def test_the_servers_of_a_mount(source, hosts):
     assert SERVER_OF_MOUNT.findall(source) == hosts
-
-
-def test_an_older_node_is_told_as_not_checked_and_gets_no_field_that_it_would_refuse():
-    facts = live(OWN_DNS, dns=BMC, fence="bmc1")
-    older = format_node_facts(facts.nodes[1], 1)
-    assert "servers" not in older
-    host = FakeHost()
-    host.commands = {("facts", "--format", "2"): (2, "", "unrecognized arguments"), ("facts",): json.dumps(older)}
-    nodes = (facts.nodes[0], query_node(host, "n2", ("facts",), newer=("--format", "2")), facts.nodes[2])
-    report = check.check(facts.replace(nodes=nodes), own_servers.RULES)
-    assert [finding.subjects for finding in report.findings] == [("n1",)]
-    assert [(each.subject, each.message) for each in report.unknown] == [("n2", own_servers.NOT_TOLD)]

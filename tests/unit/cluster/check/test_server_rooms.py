@@ -8,7 +8,8 @@ from kvmha.cluster import check
 from kvmha.cluster.check import server_rooms
 from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.facts import facts_from_description
-from kvmha.policy.node_facts import NodeFacts, format_node_facts, parse_node_facts
+from kvmha.policy.node_facts import NodeFacts, parse_node_facts
+from kvmha.record import plain
 from kvmha.tools.corosync import corosync_cmapctl
 from tests.unit.cluster.check import examples
 from tests.unit.cluster.check.breaks_rooms import rooms
@@ -111,7 +112,6 @@ def test_a_cluster_without_drbd_misses_no_round_trip_for_it():
     assert [tuple(unknown.rules) for unknown in report.unknown] == [("server-room-corosync",)]
 
 
-def test_round_trips_travel_only_in_the_format_that_older_releases_do_not_ask_for(delayed):
+def test_round_trips_travel_with_the_facts(delayed):
     facts = NodeFacts(node="n1", round_trips=delayed)
-    assert parse_node_facts(format_node_facts(facts, 2)) == facts
-    assert "round_trips" not in format_node_facts(facts, 1)
+    assert parse_node_facts(plain(facts)) == facts

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from kvmha.actions.admission.other_nodes import DEFINITIONS_MODULE
+from kvmha.cluster.state import node_processors
 from kvmha.policy.guest import GuestState
 from kvmha.tools import libvirt
 from kvmha.tools.libvirt import (
@@ -37,7 +37,7 @@ class LibvirtInMemory:
         """Files that differ from those of the host that asks."""
         self.autostarted = set()
         self.free_mib = 4096.0
-        self.is_outdated = self.is_silent = False
+        self.is_silent = False
 
     def keep(self, *domains):
         """Have these domains and no others, and forget the calls."""
@@ -92,11 +92,8 @@ class LibvirtInMemory:
         return self._answer(None)
 
     def read_folder(self, path):
-        if path == DEFINITIONS_MODULE[0]:
-            names = () if self.is_outdated else DEFINITIONS_MODULE[1:]
-        else:
-            files = {*self.host.files, *self.own_files} - self.lacked_files
-            names = tuple(os.path.basename(file) for file in files if os.path.dirname(file) == path)
+        files = {*self.host.files, *self.own_files} - self.lacked_files
+        names = tuple(os.path.basename(file) for file in files if os.path.dirname(file) == path)
         return self._answer(Folder(free_bytes=0, names=names))
 
     def read_file(self, path, *, limit):
@@ -144,6 +141,10 @@ def libvirts(monkeypatch):
         node.host = host
         return node
 
+    def refuse_processor_queries(_host, _uri=""):
+        raise LibvirtUnreachable("is not reachable")
+
+    monkeypatch.setattr(node_processors, "connect", refuse_processor_queries)
     monkeypatch.setattr(libvirt, "import_binding", lambda: None)
     monkeypatch.setattr(libvirt, "Libvirt", connect)
     monkeypatch.setattr(device_changes, "DeviceChanges", connect)

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kvmha.actions.command_frame import unfinished
-from tests.unit.features.guests.commands import files_of, put, refuses, run, take_images_as_whole
+from tests.unit.features.guests.commands import files_of, kept_domain, put, refuses, run, take_images_as_whole
 
 MACHINE = """\
 <domain type="kvm">
@@ -133,5 +133,5 @@ def test_a_dry_run_makes_no_disk_and_boots_nothing(cluster, capsys, is_there):
 
 
 def test_a_dry_run_refuses_what_the_real_run_refuses(cluster, capsys, libvirts):
-    libvirts["n2"].is_outdated = True
-    refused(cluster, capsys, (*FROM_IMAGE, "--dry-run"), "upgrade kvmha on every node first")
+    libvirts["n2"].keep(kept_domain(name="web4", live_xml=""))
+    refused(cluster, capsys, (*FROM_IMAGE, "--dry-run"), "virsh undefine web4")
