@@ -10,6 +10,7 @@ from kvmha.tools.pacemaker.cib import editor
 from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.moments import held
+from tests.sim.refusals import edit_stored
 from tests.sim.verbs import backups
 from tests.sim.verbs.backups import DAY_S, EARLY, is_backed_up, read_backups, read_disks, run
 
@@ -75,6 +76,17 @@ def test_a_guest_is_overdue_from_its_stop_until_its_last_writes_are_backed_up():
     assert is_backed_up("db1")(world)
     assert read_point(world)["level"] == "well"
     assert "while it was stopped" in world.kvmha("n1", "backup status", rc=0).out
+
+
+def test_status_says_what_to_do_about_a_disk_that_only_the_running_guest_opens():
+    world = stopped()
+    disk = "<disk type='network'><source protocol='ssh' name='a'><host name='nas'/></source><target dev='vdx'/></disk>"
+    edit_stored(world, "db1", "</devices>", f"{disk}</devices>")
+    world.settle()
+    world.kvmha(read_state(world)["node"], "backup run --due")
+    said = read_point(world)["said"]
+    assert "vdx can be read only while the guest runs (start it, or add vdx to backup.without)" in said
+    assert "kvmha opens no disk of the protocol ssh" in said
 
 
 def test_an_unchanged_guest_is_read_again_only_after_a_month():

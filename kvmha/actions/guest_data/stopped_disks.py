@@ -20,13 +20,14 @@ from kvmha.storage import layers, thin_blocks
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.qemu import qemu_nbd
+from kvmha.tools.qemu import qemu_block, qemu_nbd
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from kvmha.actions.command_frame.frame import Operation
     from kvmha.host import Host
+    from kvmha.tools.domain.disks import Disk
     from kvmha.tools.pacemaker.cib import Element
 
 QUERY_INTERVAL = 5.0
@@ -53,6 +54,7 @@ def open_stopped_view(
     at = host.wall_clock()
     _refuse_writers(host, guest)
     read = {target: disk for target, disk in parse_hard_disks(definition).items() if target not in without}
+    _refuse_unknown_kinds(guest, read)
     # A dry run promotes no replica, and so cannot open one.
     sizes = held_disks.query_closed(host, (disk.path for disk in read.values())) if held_disks.is_dry_run() else {}
     closed = tuple(target for target, disk in read.items() if disk.path in sizes)
@@ -66,6 +68,15 @@ def open_stopped_view(
             raise ViewError(guest, f"cannot read {error.filename}: {error.strerror}") from None
         # Nobody has noted whether it was shut down or switched off.
         yield GuestView(guest=guest, uuid=identity.uuid, disks=disks, files=files, base=base, at=at), watch.check
+
+
+def _refuse_unknown_kinds(guest: str, disks: Mapping[str, Disk]) -> None:
+    """Raise ViewError for a disk that only the guest's own QEMU opens: no later try could read it."""
+    for target, disk in disks.items():
+        if obstacle := qemu_block.layers_error(disk):
+            # The cluster keeps only the beginning of a failure, so the remedy comes before the reason.
+            remedy = f"start it, or add {target} to backup.without"
+            raise ViewError(guest, f"{target} can be read only while the guest runs ({remedy}): {obstacle}")
 
 
 def _refuse_writers(host: Host, guest: str) -> None:

@@ -21,6 +21,7 @@ KNOWN_IN_SOURCE = (
     "auth",
     "encryption",
     "host",
+    "initiator",
     "slices",
     "seclabel",
     "privateData",
@@ -63,6 +64,8 @@ class Image(Record):
     servers: tuple[Mapping[str, str], ...] = ()
     config: str = ""
     """The configuration file of Ceph."""
+    initiator: str = ""
+    """The name by which an iSCSI target knows the guest."""
     user: str = ""
     password: Secret | None = None
     encryption: str = ""
@@ -205,6 +208,7 @@ def _read_image(parent: Element, image_format: str) -> Image:
         name=source.get("name") or source.get("path") or source.get("namespace") or "",
         servers=tuple(dict(server.attrib) for server in source.findall("host")),
         config=find_attribute(source, "config", "file"),
+        initiator=find_attribute(source, "initiator/iqn", "name"),
         slice=None if part is None else (parse_number(part.get("offset", "")), parse_number(part.get("size", ""))),
         unknown=tuple(unknown),
         index=source.get("index", ""),

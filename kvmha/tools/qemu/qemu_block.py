@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from kvmha.tools.domain.disks import Disk, Image, Secret
 
-PROTOCOLS = {"rbd": "0", "nbd": "10809"}
+PROTOCOLS = {"rbd": "0", "nbd": "10809", "iscsi": "3260"}
 """The network disks that can be opened, and the port where a server has none; with 0 Ceph tries its own."""
 
 
@@ -66,7 +66,7 @@ def layers_error(disk: Disk) -> str:
         is_luks = image.encryption == "luks" and image.image_format in ("raw", "qcow2")
         if image.encryption and not (is_luks and image.key):
             return f"kvmha opens only LUKS with a secret, and not {image.encryption} in {image.image_format}"
-        if not image.label:
+        if not image.label or _lacks_server(image):
             return "it has no source"
     return ""
 
@@ -92,12 +92,9 @@ def format_options(disk: Disk, secrets: tuple[Secret, ...]) -> dict[str, Any]:
 def open_network_image(image: Image, secret_file: str) -> BlockAccess | None:
     """Return the way to the plain bytes of an image of RBD, NBD or iSCSI; None for any other."""
     ids = {image.password: "secret0"} if image.password else {}
-    if image.protocol == "iscsi" and image.servers:
-        storage = _iscsi_options(image, ids)
-    elif image.protocol == "rbd" or (image.protocol == "nbd" and image.servers):
-        storage = _storage_options(image, ids)
-    else:
+    if image.protocol not in PROTOCOLS or _lacks_server(image):
         return None
+    storage = _storage_options(image, ids)
     return BlockAccess(options={"driver": "raw", "file": storage}, secret_files=(secret_file,) * len(ids))
 
 
@@ -107,16 +104,23 @@ def format_address(server: Mapping[str, str]) -> str:
     return (f"[{name}]" if ":" in name else name) + (f":{server['port']}" if server.get("port") else "")
 
 
+def _lacks_server(image: Image) -> bool:
+    return image.protocol in ("nbd", "iscsi") and not image.servers
+
+
 def _iscsi_options(image: Image, ids: Mapping[Secret, str]) -> dict[str, Any]:
     target, _, lun = image.name.partition("/")
     login = {"user": image.user, "password-secret": ids[image.password]} if image.password else {}
     place = {"portal": format_address(image.servers[0]), "target": target, "lun": lun or "0"}
-    return {"driver": "iscsi", "transport": "tcp", **place, **login}
+    initiator = {"initiator-name": image.initiator} if image.initiator else {}
+    return {"driver": "iscsi", "transport": "tcp", **place, **login, **initiator}
 
 
 def _storage_options(image: Image, ids: Mapping[Secret, str]) -> dict[str, Any]:
     if image.path:
         return {"driver": "host_device" if image.kind == "block" else "file", "filename": image.path}
+    if image.protocol == "iscsi":
+        return _iscsi_options(image, ids)
     port = PROTOCOLS[image.protocol]
     servers = [{"host": server.get("name", ""), "port": server.get("port", port)} for server in image.servers]
     if image.protocol == "nbd":

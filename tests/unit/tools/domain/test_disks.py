@@ -55,6 +55,23 @@ def test_each_layer_is_named_to_qemu_from_the_top_down():
     }
 
 
+def test_a_disk_of_iscsi_is_opened_with_the_name_and_the_login_of_its_guest():
+    login = "<auth username='web1'><secret type='iscsi' usage='san'/></auth>"
+    way = f"<host name='san' port='3261'/><initiator><iqn name='iqn.2026-01.example:web1'/></initiator>{login}"
+    lun = disk("type='network'", f"<source protocol='iscsi' name='iqn.2026-01.example:san/2'>{way}</source>")
+    assert qemu_block.layers_error(lun) == ""
+    assert qemu_block.format_options(lun, (Secret(usage="san", usage_type="iscsi"),))["file"] == {
+        "driver": "iscsi",
+        "transport": "tcp",
+        "portal": "san:3261",
+        "target": "iqn.2026-01.example:san",
+        "lun": "2",
+        "user": "web1",
+        "password-secret": "secret0",
+        "initiator-name": "iqn.2026-01.example:web1",
+    }
+
+
 @pytest.mark.parametrize(
     ("attributes", "inner", "error"),
     [
@@ -66,7 +83,8 @@ def test_each_layer_is_named_to_qemu_from_the_top_down():
             "does not know its encryption by librbd",
         ),
         ("", "<source file='/a'/><encryption format='qcow'/>", "opens only LUKS with a secret, and not qcow in raw"),
-        ("type='network'", "<source protocol='iscsi' name='a/1'/>", "opens no disk of the protocol iscsi"),
+        ("type='network'", "<source protocol='ssh' name='a'/>", "opens no disk of the protocol ssh"),
+        ("type='network'", "<source protocol='iscsi' name='a/1'/>", "it has no source"),
         ("type='nvme'", "<source namespace='1'/>", "opens no disk of the type nvme"),
         ("type='volume'", "<source pool='p' volume='v'/>", "its format is not named"),
     ],
