@@ -58,6 +58,9 @@ STAYED_FILE = "VirtualDomain-stayed"
 STOP_ORDER_FILE = "VirtualDomain-stop-order"
 """The state file of a guest that was shut down from inside: ``at`` which moment the cluster was told to stop it."""
 
+CLEAN_SHUTDOWN = "was shut down from inside (with on_shutdown=stop"
+"""In the monitor's reason, if the end of a guest can be nothing else. By it the watch clears that failure."""
+
 LAST_BACKUP_LOCK = "last-backup"
 """The state file that is locked while a guest shuts down, and is paused, for its last backup at a site."""
 

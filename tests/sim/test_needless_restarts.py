@@ -407,6 +407,28 @@ def test_a_guest_that_may_shut_down_is_stopped_on_purpose_until_it_is_started():
         assert "db1" in invariants.find_places(world)
 
 
+def shut_down_and_wait(world, name, seconds):
+    """Return the node on which the guest runs afterwards."""
+    world.guests.allow(name, END)
+    find(world, name).shut_down()
+    pass_time(world, seconds)
+    world.settle()
+    return invariants.find_places(world)[name]
+
+
+def test_clean_shutdowns_do_not_keep_a_guest_off_its_node():
+    world = clusters.three_nodes()
+    home = invariants.find_places(world)["db1"]
+    assert [shut_down_and_wait(world, "db1", 120) for _ in range(3)] == [home] * 3
+    assert actions(world)["level"] == "well"
+
+
+def test_a_guest_that_switches_itself_off_after_each_boot_has_failed():
+    world = clusters.three_nodes()
+    home = invariants.find_places(world)["db1"]
+    assert [shut_down_and_wait(world, "db1", 40) == home for _ in range(3)] == [True, True, False]
+
+
 @pytest.mark.parametrize(
     ("fields", "end", "reason"),
     [

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.features.reconcile.cancelled_monitors import list_cancelled_remarks
 from kvmha.ocf import state_file
+from kvmha.policy.guest_state import CLEAN_SHUTDOWN
 from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, rest
 from kvmha.tools.pacemaker.cib import history_marks, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
@@ -21,6 +22,9 @@ if TYPE_CHECKING:
 
 ATTEMPTS = 3
 ATTEMPTS_FILE = ("history", "attempts")
+
+RUNS_AGAIN_S = 60.0
+"""After so long a guest's clean shutdown no longer counts. One that switches itself off at each boot has failed."""
 
 
 def forget_migrations(context: MigrationContext) -> bool:
@@ -46,13 +50,16 @@ def clear_last_failures(host: Host, here: str) -> bool:
     live = cib.query_document(host)
     entries = [entry for entry in stale_history.list_probe_copies(live.root) if entry.node == here]
     entries += list_cancelled_remarks(host, live, here)
+    shutdowns = [pair for pair in stale_history.find_recovered(live.root, CLEAN_SHUTDOWN) if pair[0].node == here]
+    entries += [entry for entry, start in shutdowns if abs(host.wall_clock() - start.at) >= RUNS_AGAIN_S]
+    is_waiting = any(entry not in entries for entry, _start in shutdowns)
     noted = state_file.read(host, *ATTEMPTS_FILE) if entries else {}
     attempts = {entry.key: int(noted.get(entry.key, "0")) for entry in entries}
     failures = last_failures.LastFailures(host, cib.query_document, apply_when_quiet)
     due = failures.select_clearable(live, [entry for entry in entries if attempts[entry.key] < ATTEMPTS])
     if not due:
         # Right after a probe the monitor has yet to begin, which starts no run.
-        return _remove_leftovers(host, live, here) and (not entries or rest.is_at_rest(host, live))
+        return _remove_leftovers(host, live, here) and not is_waiting and (not entries or rest.is_at_rest(host, live))
     if node_status.has_pending_action(live.root) or not is_quiet(host):
         return False
     for entry in due:

@@ -12,7 +12,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.guest_state import STOP_ORDER_FILE
+from kvmha.policy.guest_state import CLEAN_SHUTDOWN, STOP_ORDER_FILE
 from kvmha.tools.libvirt import domain_log
 
 TYPE_CHECKING = False
@@ -55,7 +55,7 @@ def monitor_ended(agent: VirtualDomain, guest: GuestIdentity) -> int:
     if sender is not None and not _is_libvirt(agent, *sender):
         return _report(agent, f"{label} has ended: its QEMU got a signal from process {sender[0]} ({sender[1]})")
     if agent.param("on_shutdown") != "stop":
-        return _report(agent, f"{label} was shut down from inside (with on_shutdown=stop it would stay stopped)")
+        return _report(agent, f"{label} {_describe_shutdown(agent)}")
     ordered_at = state_file.read(host, STOP_ORDER_FILE, agent.env.instance).get("at")
     if ordered_at:
         is_in_time = host.now() - float(ordered_at) < STOP_WITHIN_S
@@ -86,6 +86,14 @@ def _is_libvirt(agent: VirtualDomain, pid: int, program: str) -> bool:
             if agent.host.read(path).strip() == str(pid):
                 return True
     return program.rpartition("/")[2] in ("libvirtd", "virtqemud")
+
+
+def _describe_shutdown(agent: VirtualDomain) -> str:
+    try:
+        doubt = _find_doubt(agent)
+    except (CommandError, UserError, OcfError, OSError, ImportError) as error:
+        doubt = str(error)
+    return f"was shut down from inside, or seems so: {doubt}" if doubt else f"{CLEAN_SHUTDOWN} it would stay stopped)"
 
 
 def _find_doubt(agent: VirtualDomain) -> str:

@@ -94,6 +94,18 @@ def find_monitor_remarks(root: Element) -> Iterator[tuple[str, Element, Element]
                 yield node, history, entry
 
 
+def find_recovered(root: Element, reason: str) -> Iterator[tuple[Entry, Entry]]:
+    """Yield each last failure with these words in its reason, and the start by which its resource runs there again."""
+    for _, history in _list_histories(root):
+        start = history.find("lrm_rsc_op[@operation='start'][@rc-code='0']")
+        if start is None or _has_later_action(history, start):
+            continue
+        for entry in history:
+            is_failure = entry.get("id", "").endswith(LAST_FAILURE_SUFFIX) and reason in entry.get("exit-reason", "")
+            if is_failure and _has_later_action(history, entry):
+                yield read_entry(entry), read_entry(start)
+
+
 def _list_histories(root: Element) -> Iterator[tuple[str, Element]]:
     for state in root.iterfind("status/node_state"):
         for history in state.iterfind("lrm/lrm_resources/lrm_resource[@provider='kvmha']"):

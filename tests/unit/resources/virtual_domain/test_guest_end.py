@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.ocf import codes
+from kvmha.policy.guest_state import CLEAN_SHUTDOWN
 from kvmha.resources.virtual_domain import guest_end
 from kvmha.tools.libvirt import domain_log
 from tests.unit.resources.virtual_domain.calls import CONFIG, UUID, call, reason
@@ -25,10 +26,10 @@ def orders(host, libvirt, monkeypatch):
     return given
 
 
-def monitor(host, words, ending="shutdown", interval=10.0):
+def monitor(host, words, ending="shutdown", interval=10.0, on_shutdown="stop"):
     log = f"{domain_log.START}9.0.0\n{words}2026-01-01{domain_log.END}{ending}\n"
     host.files[domain_log.log_path("web1")] = log.encode()
-    return call(host, "monitor", interval=interval, on_shutdown="stop")
+    return call(host, "monitor", interval=interval, on_shutdown=on_shutdown)
 
 
 @pytest.mark.parametrize("words", ["", BY_LIBVIRT, SIGNAL.format("61 (<unknown process>)")])
@@ -58,3 +59,11 @@ def test_a_guest_is_recovered_unless_it_has_certainly_shut_itself_down(
     capfd.readouterr()
     assert (monitor(host, words, ending), orders) == (codes.NOT_RUNNING, [])
     assert message in reason(capfd)
+
+
+@pytest.mark.parametrize("more", ["", "<devices><watchdog model='itco' action='poweroff'/></devices>"])
+def test_what_may_be_the_work_of_a_watchdog_is_no_clean_shutdown(host, orders, capfd, more):
+    host.files[CONFIG] = host.files[CONFIG].replace(b"</domain>", f"{more}</domain>".encode())
+    capfd.readouterr()
+    assert monitor(host, BY_LIBVIRT, on_shutdown="restart") == codes.NOT_RUNNING
+    assert (CLEAN_SHUTDOWN in reason(capfd)) == (not more)
