@@ -228,6 +228,11 @@ def test_a_wheel_does_the_main_job_from_another_folder(pip_installation, tmp_pat
     assert "VirtualDomain" in (tmp_path / "out/cib.xml").read_text()
 
 
+def test_a_wheel_renders_a_report(pip_installation, tmp_path):
+    code = "from kvmha.actions.status.status_page import *; print(format_page(PageContent(node='n1', at=0.0)))"
+    assert "Pacemaker does not answer on n1" in run(pip_installation / "bin/python", "-c", code, cwd=tmp_path)
+
+
 def test_a_wheel_tells_type_checkers_that_it_has_annotations(pip_installation):
     assert list(pip_installation.glob("lib/*/site-packages/kvmha/py.typed"))
 

@@ -35,7 +35,7 @@ FEATURES = {
     "lab",
 }
 FLOORS = (
-    {"record", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
+    {"record", "dates", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
     {"remedy"},
     {"errors", "package_names"},
     {"host", "stored_json", "data_files"},

@@ -38,6 +38,13 @@ def test_every_agent_template_page_and_drawing_is_packaged(checkout: Path) -> No
     assert files - packaged == set()
 
 
+def test_every_template_of_a_report_is_packaged_with_the_library(checkout: Path) -> None:
+    library = checkout / "kvmha"
+    patterns = setup(checkout)["options.package_data"]["kvmha"].split(",")
+    packaged = {file for pattern in patterns for file in library.glob(pattern.strip())}
+    assert {*(library / "cluster/html/templates").iterdir()} <= packaged
+
+
 def test_a_file_lands_in_a_folder_of_its_own_name(checkout: Path) -> None:
     for target, patterns in data_files(checkout).items():
         if target.startswith("share/kvmha/"):

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import datetime
 import os
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.html import html_page
-from kvmha.errors import UserError, cannot_write
+from kvmha.cluster.html import report_file
+from kvmha.cluster.html.rendering import render
+from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.record import Record
-from kvmha.tools.xml_text import escape
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -45,15 +44,10 @@ def measure_latency(subject: str, check: str, measure: Callable[[], float]) -> S
 
 def write_report(host: Host, path: str, title: str, checks: Sequence[StorageCheck], *, has_passed: bool) -> None:
     """Write the report as one page of HTML. Raises UserError."""
-    at = datetime.datetime.fromtimestamp(host.wall_clock(), datetime.timezone.utc)
-    badge = '<span class="badge good">passed</span>' if has_passed else '<span class="badge bad">failed</span>'
-    body = (
-        f'<p class="dim">{at:%Y-%m-%d %H:%M:%S} UTC, on {escape(host.name())}</p>\n<h1>{escape(title)} {badge}</h1>\n'
+    rows: dict[str, list[tuple[str, str]]] = {}
+    for check in checks:
+        rows.setdefault(check.subject, []).append((check.check, check.result))
+    page = render(
+        "storage.html.j2", title=title, has_passed=has_passed, at=host.wall_clock(), node=host.name(), rows=rows
     )
-    for subject in dict.fromkeys(check.subject for check in checks):
-        rows = [(check.check, check.result) for check in checks if check.subject == subject]
-        body += f"<h2>{escape(subject)}</h2>\n{html_page.make_table(('check', 'result'), rows, 0)}\n"
-    try:
-        host.write(path, html_page.make_page(title, body))
-    except OSError as error:
-        raise cannot_write(path, error) from error
+    report_file.write_report(host, path, page)

@@ -5,19 +5,18 @@ It is read-only, and has no values of its own.
 
 from __future__ import annotations
 
-import datetime
 import os
 from typing import TYPE_CHECKING
 
-import kvmha
+from kvmha import dates
 from kvmha.actions.status import second_site
 from kvmha.actions.status.cluster_status import LIVE_CLUSTER, gather_status
 from kvmha.cluster.description import site_yaml
 from kvmha.cluster.downtime import drill_store, outage_history
 from kvmha.cluster.downtime.drill_records import PASSED
-from kvmha.cluster.html import html_page
-from kvmha.cluster.html.html_page import BADGES, make_paragraph, make_points, make_table, make_tiles
-from kvmha.errors import UserError, cannot_write
+from kvmha.cluster.html import report_file
+from kvmha.cluster.html.rendering import render
+from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import fencing_proof, recovery_objectives, site_status
@@ -28,7 +27,6 @@ from kvmha.policy.protection import BAD
 from kvmha.policy.run_state import RUNNING
 from kvmha.record import Record
 from kvmha.remedy import advise
-from kvmha.tools.xml_text import escape
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -48,6 +46,8 @@ MAX_ROWS = 10
 """Outages and drills that are shown, the newest first."""
 
 SILENCE_REMEDY = advise("systemctl status corosync pacemaker", "shows whether they run on this node")
+
+Rows = list[tuple[str, ...]]
 
 
 class PageContent(Record):
@@ -80,9 +80,14 @@ def render_page(host: Host, *, metrics_url: str = "") -> str:
     """
     if host.exists(site_yaml.PATH):
         site = second_site.read_machine(host)
-        title = f"Standby of {site.of}"
-        body = f"<h1>{escape(title)}</h1>\n{make_points((site_status.make_point(site),))}{_replicas(site)}"
-        return html_page.make_page(f"{title}: {site.level}", body + _link(metrics_url), refresh_s=REFRESH_S)
+        return render(
+            "standby.html.j2",
+            site=site,
+            point=site_status.make_point(site),
+            refresh_s=REFRESH_S,
+            metrics_url=metrics_url,
+            **_replicas(site),
+        )
     return format_page(gather_content(host), metrics_url=metrics_url)
 
 
@@ -96,10 +101,7 @@ def check_path(host: Host, path: str) -> None:
 
 def write_page(host: Host, path: str, content: PageContent) -> None:
     """Replace a file by the page in one step, so that a browser never reads half a page. Raises UserError."""
-    try:
-        host.write(path, format_page(content))
-    except OSError as error:
-        raise cannot_write(path, error) from error
+    report_file.write_report(host, path, format_page(content))
 
 
 def gather_content(
@@ -137,46 +139,33 @@ def format_page(content: PageContent, *, refresh_s: int = REFRESH_S, metrics_url
     """Return the page as HTML."""
     snapshot = content.snapshot
     status = content.status
-    name = f"Cluster {snapshot.cluster}" if snapshot is not None and snapshot.cluster else "Cluster"
-    if snapshot is None or status is None:
-        title = f"{name}: no answer"
-        main = _describe_silence(content)
-    else:
-        title = f"{name}: {status.level}"
-        entries = recovery_objectives.compare_recoveries(status.guests, content.outages, now=content.at)
-        main = (
-            f"{_tiles(snapshot, status, entries)}<h2>Protection</h2>\n{make_points(status.points)}"
-            f"{_nodes(snapshot)}{_guests(status, entries)}{_replicas(status.site)}"
-            f"{_fencing(snapshot, content.at)}"
-        )
-    badge = f'<span class="badge {BADGES[content.level]}">{status.level if status is not None else "no answer"}</span>'
-    head = (
-        f"Seen by {content.node} at {_format_time(content.at)} UTC. "
-        f"Next update at {_format_time(content.at + refresh_s)[-8:]}. kvmha {kvmha.__version__}"
+    return render(
+        "status.html.j2",
+        content=content,
+        cluster=snapshot.cluster if snapshot is not None else "",
+        refresh_s=refresh_s,
+        next_update=dates.format_utc(content.at + refresh_s, dates.CLOCK),
+        metrics_url=metrics_url,
+        outages=_outages(content),
+        drills=_drills(content),
+        **(_describe_cluster(content, snapshot, status) if snapshot is not None and status is not None else {}),
     )
-    notes = "".join(make_paragraph(note, "dim") for note in content.notes)
-    body = f"""\
-{make_paragraph(head, "dim")}<h1>{escape(name)} {badge}</h1>
-{main}{_outages(content)}{_drills(content)}{notes}{_link(metrics_url)}"""
-    return html_page.make_page(title, body, refresh_s=refresh_s)
 
 
-def _link(metrics_url: str) -> str:
-    return f'<p><a href="{escape(metrics_url)}">Metrics for Prometheus</a></p>\n' if metrics_url else ""
+def _describe_cluster(content: PageContent, snapshot: ClusterSnapshot, status: ProtectionStatus) -> dict[str, object]:
+    """Return the template's values of a cluster that answers."""
+    entries = recovery_objectives.compare_recoveries(status.guests, content.outages, now=content.at)
+    return {
+        "figures": _tiles(snapshot, status, entries),
+        "nodes": _nodes(snapshot),
+        "site": status.site,
+        **_guests(status, entries),
+        **_replicas(status.site),
+        **_fencing(snapshot, content.at),
+    }
 
 
-def _describe_silence(content: PageContent) -> str:
-    """Say that nothing is known of the cluster: an empty page would look as if all were well."""
-    sentences = (content.error, "What runs where is not known here. The page of another node may tell more.")
-    head = make_paragraph(f"Pacemaker does not answer on {content.node}.", "ill")
-    return head + "".join(map(make_paragraph, sentences))
-
-
-def _format_time(at: float) -> str:
-    return f"{datetime.datetime.fromtimestamp(at, datetime.timezone.utc):%Y-%m-%d %H:%M:%S}"
-
-
-def _tiles(snapshot: ClusterSnapshot, status: ProtectionStatus, entries: tuple[RecoveryObjective, ...]) -> str:
+def _tiles(snapshot: ClusterSnapshot, status: ProtectionStatus, entries: tuple[RecoveryObjective, ...]) -> Rows:
     online = sum(node.is_online for node in snapshot.nodes)
     running = sum(guest.run_state == RUNNING for guest in status.guests)
     predictions = [(entry.foretold_s, entry.guest) for entry in entries if entry.foretold_s is not None]
@@ -187,30 +176,25 @@ def _tiles(snapshot: ClusterSnapshot, status: ProtectionStatus, entries: tuple[R
         outage = (f"{exposed} of {len(status.guests)}", "guests are not protected")
     elif longest is not None:
         outage = (format_seconds(longest[0]), f"longest predicted outage: {longest[1]}")
-    return make_tiles(
-        (
-            (f"{online} of {len(snapshot.nodes)}", "nodes online"),
-            (f"{running} of {len(status.guests)}", "guests running"),
-            outage,
-        )
-    )
+    return [
+        (f"{online} of {len(snapshot.nodes)}", "nodes online"),
+        (f"{running} of {len(status.guests)}", "guests running"),
+        outage,
+    ]
 
 
-def _nodes(snapshot: ClusterSnapshot) -> str:
-    rows = [
+def _nodes(snapshot: ClusterSnapshot) -> Rows:
+    return [
         (node.name, ", ".join(node.states) or "online", _describe_resources(snapshot, node)) for node in snapshot.nodes
     ]
-    return f"<h2>What runs where</h2>\n{make_table(('node', 'state', 'runs'), rows, 0)}"
 
 
 def _describe_resources(snapshot: ClusterSnapshot, node: Node) -> str:
     return ", ".join(resource.name for resource in snapshot.on(node.name) if resource.kind in (GUEST, ADDRESS)) or "-"
 
 
-def _guests(status: ProtectionStatus, entries: tuple[RecoveryObjective, ...]) -> str:
+def _guests(status: ProtectionStatus, entries: tuple[RecoveryObjective, ...]) -> dict[str, object]:
     """Return the recovery time of each guest, as kvmha rto has it."""
-    if not status.guests:
-        return make_paragraph("The cluster has no guests.")
     rows = [
         (guest.name, guest.shown_state, *map(format_seconds, (entry.foretold_s, entry.last_s, entry.limit_s)))
         for guest, entry in zip(status.guests, entries)
@@ -220,18 +204,13 @@ def _guests(status: ProtectionStatus, entries: tuple[RecoveryObjective, ...]) ->
     unknown = [
         f"{guest.name}: {guest.said}" for guest in status.guests if guest.usual_s is None and guest.said not in shown
     ]
-    return (
-        "<h2>Outage of each guest if its node fails</h2>\n"
-        f"{''.join(make_paragraph(text, 'ill') for text in broken)}"
-        f"{make_table(('guest', 'state', 'predicted', 'measured', 'limit'), rows, 3)}"
-        f"{''.join(make_paragraph(text, 'dim') for text in unknown)}"
-    )
+    return {"guests": rows, "over_limit": broken, "unpredicted": unknown}
 
 
-def _replicas(site: SiteStatus | None) -> str:
+def _replicas(site: SiteStatus | None) -> dict[str, object]:
     """Return the replicas of a standby, as kvmha site status has them."""
     if site is None or not site.replicas:
-        return ""
+        return {"replicas": []}
     rows = [
         (
             each.guest,
@@ -242,11 +221,10 @@ def _replicas(site: SiteStatus | None) -> str:
         )
         for each in site.replicas
     ]
-    table = make_table(("guest", "replica", "rehearsal", "changes", "remarks"), rows, 0)
-    return f"<h2>Replicas of {escape(site.of)}</h2>\n{table}{make_paragraph(site_status.format_pull(site), 'dim')}"
+    return {"replicas": rows, "pull": site_status.format_pull(site)}
 
 
-def _fencing(snapshot: ClusterSnapshot, now: float) -> str:
+def _fencing(snapshot: ClusterSnapshot, now: float) -> dict[str, object]:
     """Return how old the proofs are that each node can be fenced."""
     proofs = fencing_proof.judge_paths(snapshot.fence_paths, snapshot.fence_trials, now=now)
     rows = []
@@ -258,29 +236,24 @@ def _fencing(snapshot: ClusterSnapshot, now: float) -> str:
         (node.name, format_age(now - node.fenced_at) if node.fenced_at is not None else "never seen")
         for node in snapshot.members
     ]
-    paths = make_table(("node", "device", "used from", "result", "tested"), rows, 0) if rows else ""
-    return (
-        f"<h2>Proofs of fencing</h2>\n{make_table(('node', 'last really fenced'), cycled, 0)}"
-        f"{html_page.make_details('All fence paths', paths) if paths else ''}"
-    )
+    return {"fencings": cycled, "fence_paths": rows}
 
 
-def _outages(content: PageContent) -> str:
+def _outages(content: PageContent) -> Rows:
     newest = sorted(content.outages, key=lambda outage: outage.at, reverse=True)[:MAX_ROWS]
-    rows = [(_format_time(outage.at)[:-3], outage.guest, outage.drill, f"{outage.seconds:.1f} s") for outage in newest]
-    table = make_table(("UTC", "guest", "cause", "outage"), rows, 1) if rows else make_paragraph("None is known.")
-    return f"<h2>Last outages</h2>\n{table}"
+    return [
+        (dates.format_utc(outage.at, dates.MINUTE), outage.guest, outage.drill, format_seconds(outage.seconds))
+        for outage in newest
+    ]
 
 
-def _drills(content: PageContent) -> str:
-    rows = [
+def _drills(content: PageContent) -> Rows:
+    return [
         (
-            _format_time(drill.begun_at)[:-3],
+            dates.format_utc(drill.begun_at, dates.MINUTE),
             drill.order.drill,
             drill.order.guest or drill.order.node,
             drill.result if drill.result == PASSED or not drill.message else f"{drill.result}: {drill.message}",
         )
         for drill in reversed(content.drills[-MAX_ROWS:])
     ]
-    table = make_table(("UTC", "drill", "of", "result"), rows, 0) if rows else make_paragraph("None was run.")
-    return f"<h2>Last drills from {escape(content.node)}</h2>\n{table}"

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.html import charts, html_page
-from kvmha.cluster.html.html_page import BADGES, make_details, make_paragraph, make_points, make_table, make_tiles
+from kvmha import dates
+from kvmha.cluster.html import charts
+from kvmha.cluster.html.rendering import render
 from kvmha.policy.formats import format_seconds
-from kvmha.tools.xml_text import escape
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -24,12 +23,12 @@ NO_SAVINGS = "Nothing that kvmha knows of."
 def format_clock(at: float) -> str:
     """Return a time of this node's day, with tenths of a second."""
     tenths = round(at * 10)
-    return f"{time.strftime('%H:%M:%S', time.localtime(tenths // 10))}.{tenths % 10}"
+    return f"{dates.format_local(tenths // 10, dates.CLOCK)}.{tenths % 10}"
 
 
 def format_date(at: float) -> str:
     """Return a date and time of this node, with its time zone."""
-    return time.strftime("%Y-%m-%d %H:%M:%S %Z", time.localtime(at))
+    return dates.format_local(at, dates.WITH_ZONE)
 
 
 def _describe_origin(incident: Incident) -> str:
@@ -84,30 +83,22 @@ def _align(rows: Sequence[Sequence[str]]) -> Iterator[str]:
 
 def render_html(incident: Incident) -> str:
     """Return the report as one document that needs nothing else."""
-    level = f' <span class="badge {BADGES.get(incident.level, "fair")}">cluster: {escape(incident.level)}</span>'
-    savings = "".join(f"<li>{escape(saving)}</li>\n" for saving in incident.savings or (NO_SAVINGS,))
-    phases = charts.draw_phases(incident.phases) if incident.phases else ""
-    moments = [(format_clock(moment.at), moment.message) for moment in incident.moments]
-    body = f"""\
-{make_paragraph(_describe_origin(incident), "dim")}<h1>{escape(incident.title)}{level if incident.level else ""}</h1>
-{make_paragraph(_describe_drill(incident))}{_recoveries(incident)}<h2>What happened</h2>
-{make_table(("time", "event"), moments, 0)}\
-{f"<h2>What would have made it shorter</h2>{phases}<ul>{savings}</ul>" if incident.recoveries else ""}
-<h2>Still unsafe at {format_clock(incident.until)[:-2]}</h2>
-{make_points(incident.points) if incident.points else make_paragraph("Nothing.")}\
-{"".join(make_paragraph(note, "dim") for note in incident.notes)}"""
-    return html_page.make_page(incident.title, body)
-
-
-def _recoveries(incident: Incident) -> str:
-    """Return who was away: the longest outage, a chart, and the figures."""
-    if not incident.recoveries:
-        return ""
     back = [recovery for recovery in incident.recoveries if recovery.started is not None]
     longest = max(back, key=lambda recovery: recovery.started or 0.0, default=None)
     tiles = [(format_seconds(longest.started), f"longest outage: {longest.name}")] if longest is not None else []
-    tiles.append((f"{len(back)} of {len(incident.recoveries)}", "are back"))
-    table = make_table(RECOVERY_HEAD, list(map(_recovery_row, incident.recoveries)), 3)
-    chart = charts.draw_recoveries(incident.recoveries)
-    details = make_details("All figures", table, is_open=len(back) < len(incident.recoveries))
-    return f"{make_tiles(tiles)}<h2>Who was away</h2>\n{chart}{details}{make_paragraph(UNTIL, 'dim')}"
+    return render(
+        "incident.html.j2",
+        incident=incident,
+        origin=_describe_origin(incident),
+        drill=_describe_drill(incident),
+        figures=[*tiles, (f"{len(back)} of {len(incident.recoveries)}", "are back")],
+        are_all_back=len(back) == len(incident.recoveries),
+        recovery_chart=charts.lay_out_recoveries(incident.recoveries),
+        recovery_head=RECOVERY_HEAD,
+        recovery_rows=[_recovery_row(recovery) for recovery in incident.recoveries],
+        counted_until=UNTIL,
+        moments=[(format_clock(moment.at), moment.message) for moment in incident.moments],
+        phases=charts.lay_out_phases(incident.phases),
+        savings=incident.savings or (NO_SAVINGS,),
+        until=format_clock(incident.until)[:-2],
+    )

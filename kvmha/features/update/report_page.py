@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import datetime
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.html import html_page
+from kvmha.cluster.html.rendering import render
 from kvmha.policy import update_run
 from kvmha.policy.formats import format_duration
-from kvmha.tools.xml_text import escape
 
 if TYPE_CHECKING:
     from kvmha.policy.update_run import NodeUpdate, UpdateRun
@@ -16,22 +14,16 @@ if TYPE_CHECKING:
 
 def render_html(run: UpdateRun, now: float) -> str:
     """Return the page."""
-    begun = datetime.datetime.fromtimestamp(run.began_at, datetime.timezone.utc)
-    badge = "good" if run.state == update_run.FINISHED else "fair" if run.state == update_run.RUNNING else "bad"
-    body = f"""\
-<p class="dim">{begun:%Y-%m-%d %H:%M:%S} UTC, run from {escape(run.runner)}</p>
-<h1>Update of the nodes <span class="badge {badge}">{escape(run.state)}</span></h1>
-{html_page.make_paragraph(run.said, "ill")}{html_page.make_tiles(_tiles(run, now))}
-{html_page.make_table(("node", "", "longest pause"), [_row(node, now) for node in run.nodes], 1)}
-{_remarks(run)}{"".join(_packages(node) for node in run.nodes if node.updates)}"""
-    return html_page.make_page("Update of the nodes", body)
-
-
-def _remarks(run: UpdateRun) -> str:
-    """Return what was left out, and in what the nodes differ."""
-    nodes = (node for node in run.nodes if node.left_out)
-    left_out = [f"{node.node}: left out ({update_run.WHY_LEFT_OUT}): {', '.join(node.left_out)}" for node in nodes]
-    return "".join(html_page.make_paragraph(text, "ill") for text in (*left_out, *run.differences))
+    colours = {update_run.FINISHED: "good", update_run.RUNNING: "fair"}
+    return render(
+        "update.html.j2",
+        run=run,
+        colour=colours.get(run.state, "bad"),
+        figures=_tiles(run, now),
+        rows=[_row(node, now) for node in run.nodes],
+        why_left_out=update_run.WHY_LEFT_OUT,
+        packages={node.node: _list_packages(node) for node in run.nodes if node.updates},
+    )
 
 
 def _tiles(run: UpdateRun, now: float) -> list[tuple[str, str]]:
@@ -51,6 +43,5 @@ def _row(node: NodeUpdate, now: float) -> tuple[str, str, str]:
     return node.node, update_run.describe_node(node, now), longest
 
 
-def _packages(node: NodeUpdate) -> str:
-    rows = [(update.name, update.installed or "-", update.version) for update in node.updates]
-    return html_page.make_details(f"Packages of {node.node}", html_page.make_table(("", "before", "now"), rows, 0))
+def _list_packages(node: NodeUpdate) -> list[tuple[str, str, str]]:
+    return [(update.name, update.installed or "-", update.version) for update in node.updates]

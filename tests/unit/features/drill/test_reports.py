@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from html import escape
+import re
+from html import unescape
 from html.parser import HTMLParser
 from xml.etree import ElementTree
 
@@ -71,7 +72,7 @@ def test_what_was_foretold_without_the_boot_is_not_compared_with_what_clients_wa
         name="web1", started=9.0, answers=answers, gap_s=answers, expected_s=expected_s, is_without_boot=is_without_boot
     )
     assert made.prediction == message
-    assert message in charts.draw_recoveries([made])
+    assert message in charts.lay_out_recoveries([made])[0].span.label
 
 
 @pytest.mark.parametrize(
@@ -81,13 +82,13 @@ def test_what_was_foretold_without_the_boot_is_not_compared_with_what_clients_wa
 )  # fmt: skip
 def test_a_daemon_is_written_as_it_is_called(name, begins):
     made = run(1, drill=name)
-    assert f"<h2>Fault</h2><p>{escape(begins)}" in report_page.render_html(made, [])
+    assert f"<h2>Fault</h2>\n<p>{begins}" in unescape(report_page.render_html(made, []))
 
 
 def test_the_name_of_a_node_is_written_as_it_is():
     message = ("the node is fenced", "n2: its fencing was never seen to succeed")
     html = report_page.render_html(outcome(expected=Prediction(messages=message)), [])
-    assert "<p>The node is fenced.</p><p>n2: its fencing" in html
+    assert "<p>The node is fenced.</p>\n<p>n2: its fencing" in html
 
 
 @pytest.mark.parametrize(
@@ -252,7 +253,8 @@ def test_the_journals_of_the_nodes_are_folded_into_the_page():
 
 
 def test_the_picture_is_xml_in_which_time_goes_to_the_right():
-    root = ElementTree.fromstring(charts.draw_timeline(run(5).moments))
+    page = report_page.render_html(run(5), [])
+    root = ElementTree.fromstring(re.search(r'<svg [^>]*"timeline">.*?</svg>', page, re.DOTALL)[0])
     marks = [float(each.get("cx").rstrip("%")) for each in root.iter("{http://www.w3.org/2000/svg}circle")]
     assert marks == sorted(marks)
     assert len(marks) == 5
@@ -269,10 +271,7 @@ def test_a_bar_begins_where_what_led_to_it_was():
 
 @pytest.mark.parametrize("times", [{"detection": 2.0}, {"detection": 0.0}, {"detection": 1.0, "boot": 99.0}])
 def test_the_bar_of_phases_is_as_wide_as_the_page(times):
-    drawn = charts.draw_phases(times).partition("<p")[0]
-    widths = [float(each.get("width").rstrip("%")) for each in
-              ElementTree.fromstring(drawn).iter("{http://www.w3.org/2000/svg}rect")]  # fmt: skip
-    assert sum(widths) <= 101
+    assert sum(span.width for span in charts.lay_out_phases(times)) <= 100
 
 
 def test_of_clients_that_stood_still_themselves_nothing_is_said():
