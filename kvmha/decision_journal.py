@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 
 import kvmha
-from kvmha import system_log
+from kvmha import dates, system_log
 from kvmha.errors import UserError
 from kvmha.nodes import own_name
 from kvmha.policy import decisions
@@ -107,9 +107,8 @@ def _node_name(host: Host) -> str:
 def _entry_id(host: Host, at: float, text: str) -> str:
     """Return a name that sorts by time: the second, in UTC, a thousandth of it, and a few letters of the content."""
     import hashlib
-    from datetime import datetime, timezone
 
-    moment = datetime.fromtimestamp(at, timezone.utc).strftime("%Y%m%dT%H%M%S")
+    moment = dates.format_utc(at, dates.STAMP)
     digest = hashlib.sha256(text.encode()).hexdigest()[:4]
     return f"{moment}.{int(at % 1 * 1000):03d}-{digest}"
 

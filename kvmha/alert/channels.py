@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from kvmha.host import CommandError
 from kvmha.policy.secret_names import hide_addresses
+from kvmha.policy.units import HOUR_S
 from kvmha.record import plain
 from kvmha.remedy import printed_remedies
 from kvmha.tools.alert_conf import Channels, ascii_address, is_address, is_url
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
 STATE_FILES = ("/run/kvmha/alerts.json", "/var/lib/pacemaker/kvmha-alerts.json")
 """When which alert was sent: by root, and by hacluster, as whom Pacemaker runs its alert agents."""
 
-HOUR_S = 3600.0
 MAX_REMEMBERED = 200
 """How many kinds and subjects are remembered."""
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha import alert
 from kvmha.alert import Alert, channels
 from kvmha.host import CommandError
+from kvmha.policy.formats import format_count
 from kvmha.tools import alert_conf
 
 if TYPE_CHECKING:
@@ -108,6 +109,6 @@ def make_summary(counts_by_alert: dict[str, int]) -> Alert:
     total = sum(counts_by_alert.values())
     return Alert(
         kind="held-back",
-        subject=f"{total} alert{'s' if total > 1 else ''}",
+        subject=format_count(total, "alert"),
         sentence="\n".join([f"alerts held back: {total}", *lines]),
     )

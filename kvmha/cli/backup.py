@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.backup_store import repository
 from kvmha.cli import output
-from kvmha.cli.backup_choice import format_ahead, format_disks, format_made_at, read_settings
+from kvmha.cli.backup_choice import format_ahead, format_disks, read_settings
 from kvmha.features.backup.backup_status import read_status
-from kvmha.policy import backup_plan, backup_records, backup_upkeep
+from kvmha.policy import backup_records, backup_upkeep
 from kvmha.policy.backup_upkeep import format_done
-from kvmha.policy.fencing_proof import format_age
+from kvmha.policy.formats import format_age
 from kvmha.policy.renamed_backups import is_same_guest
+from kvmha.policy.units import DAY_S
 from kvmha.record import plain
 
 if TYPE_CHECKING:
@@ -83,11 +84,11 @@ def format_state(state: GuestBackupState, now: float) -> str:
     if state.failure:
         parts.append(f"the last try failed: {state.failure}")
     if state.running_since is not None:
-        parts.append(f"{state.node} has been making one since {_format_time(state.running_since, now)}")
+        parts.append(f"{state.node} has been making one since {_format_when(state.running_since, now)}")
     elif state.next_at is None:
         parts.append(f"no node makes the next backup: {state.obstacle}")
     else:
-        when = "now" if state.next_at <= now else f"at {_format_time(state.next_at, now)}"
+        when = "now" if state.next_at <= now else f"at {_format_when(state.next_at, now)}"
         parts.append(f"{state.node} makes the {'first' if state.last is None else 'next'} {when}")
     return f"{state.guest}: {', '.join(parts)}"
 
@@ -103,9 +104,9 @@ def _format_proof(state: GuestBackupState, now: float) -> str:
     return f"{word} from it {age} after {proof.seconds:.0f} s" + (f" ({proof.said})" if proof.said else "")
 
 
-def _format_time(at: float, now: float) -> str:
+def _format_when(at: float, now: float) -> str:
     """Return a time of the day, with its date if that is not within a day."""
-    return time.strftime("%H:%M" if abs(at - now) < backup_plan.DAY_S else "%Y-%m-%d %H:%M", time.localtime(at))
+    return dates.format_local(at, dates.CLOCK_MINUTE if abs(at - now) < DAY_S else dates.MINUTE)
 
 
 COLUMNS = ("made at", "id", "disks", "file systems", "")
@@ -139,7 +140,7 @@ def _table_row(backup: Backup, last: Backup, now: float) -> tuple[str, ...]:
     }
     state = "frozen" if backup.is_frozen else "as after a power cut"
     return (
-        format_made_at(backup),
+        dates.format_local(backup.at),
         backup.id[:8],
         format_disks(backup),
         state,

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 import json
 import sys
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.backup_store import cluster_records, repository, stored_disks
 from kvmha.actions.backup_store.catalog import Catalog
 from kvmha.cli.messages import confirm
@@ -17,8 +17,7 @@ from kvmha.cluster.description import backup_settings, site_yaml
 from kvmha.errors import UserError
 from kvmha.policy.backup_plan import PASSWORD_FILE, BackupSettings
 from kvmha.policy.backup_records import is_past
-from kvmha.policy.fencing_proof import format_age
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.formats import format_age, format_bytes
 from kvmha.record import plain
 
 if TYPE_CHECKING:
@@ -68,11 +67,6 @@ def parse_until(text: str) -> tuple[float, ...]:
     raise UserError(f"--at: not a time: {text or 'nothing'} (expected a date such as {examples})")
 
 
-def format_made_at(backup: Backup) -> str:
-    """Return when a backup was made, in local time."""
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(backup.at))
-
-
 def format_disks(backup: Backup) -> str:
     """Return the disks of a backup with their sizes."""
     return ", ".join(f"{target} {format_bytes(size)}" for target, size in sorted(backup.disks.items()))
@@ -82,13 +76,13 @@ def format_backup(backup: Backup, now: float) -> str:
     """Return which backup it is, its age, and the state of its file systems."""
     age = format_age(now - backup.at) if is_past(backup.at, now) else "dated in the future"
     state = "frozen" if backup.is_frozen else "as after a power cut"
-    return f"backup {backup.id} of {format_made_at(backup)} ({age}), file systems {state}"
+    return f"backup {backup.id} of {dates.format_local(backup.at)} ({age}), file systems {state}"
 
 
 def format_ahead(backup: Backup) -> str:
     """Return the line about a backup from the future."""
     return (
-        f"{backup.guest}: backup {backup.id} is ignored, as its date is in the future: {format_made_at(backup)} "
+        f"{backup.guest}: backup {backup.id} is ignored, as its date is in the future: {dates.format_local(backup.at)} "
         "(check the clocks; to use it anyway, name it with --id)"
     )
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.backup_store import cluster_records
-from kvmha.cli.backup_choice import confirm_loss, format_made_at, print_json_list, read_settings
+from kvmha.cli.backup_choice import confirm_loss, print_json_list, read_settings
 from kvmha.cli.output import print_progress, start_report
 from kvmha.cluster.description import backup_settings, cluster_yaml, site_yaml
 from kvmha.errors import UserError
@@ -73,7 +74,7 @@ def remove(args: argparse.Namespace, host: Host) -> int:
 
 def _print_removed(args: argparse.Namespace, backups: Sequence[Backup]) -> None:
     word = "would remove" if args.dry_run else "removed"
-    lines = [f"{each.guest}: {word} backup {each.id} of {format_made_at(each)}" for each in backups]
+    lines = [f"{each.guest}: {word} backup {each.id} of {dates.format_local(each.at)}" for each in backups]
     if not args.json:
         print("\n".join(lines) or "no backup to remove")
     print_json_list(start_report(args), backups)

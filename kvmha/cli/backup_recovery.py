@@ -7,6 +7,7 @@ import math
 import sys
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.cli import output
 from kvmha.cli.backup_choice import (
@@ -14,7 +15,6 @@ from kvmha.cli.backup_choice import (
     format_ahead,
     format_backup,
     format_disks,
-    format_made_at,
     parse_until,
     read_settings,
 )
@@ -55,7 +55,7 @@ def print_guests(args: argparse.Namespace, host: Host) -> int:
 
 
 def _table_row(listed: ListedGuest) -> tuple[str, ...]:
-    newest = (format_made_at(listed.backup), format_disks(listed.backup)) if listed.backup else ("-", "-")
+    newest = (dates.format_local(listed.backup.at), format_disks(listed.backup)) if listed.backup else ("-", "-")
     return listed.guest, str(listed.backups), *newest, listed.state
 
 

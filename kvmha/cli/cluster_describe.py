@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cli.output import start_report
 from kvmha.features.apply.describe_cluster import describe_cluster, write_description
+from kvmha.policy.formats import format_count
 from kvmha.remedy import advise, with_remedy
 
 if TYPE_CHECKING:
@@ -31,11 +32,10 @@ def describe(args: argparse.Namespace, host: Host) -> int:
         print(described.shown_text, end="")
     lines += [f"to correct: {error}" for error in described.errors]
     if not described.errors:
-        count = len(described.additions)
-        added = f"adds kvmha's settings to {count} items" if count > 1 else "adds kvmha's settings to 1 item"
+        added = f"adds kvmha's settings to {format_count(len(described.additions), 'item')}"
         lines.append(
             with_remedy(
-                f"applying it restarts nothing, and {added if count else 'changes nothing'}",
+                f"applying it restarts nothing, and {added if described.additions else 'changes nothing'}",
                 advise(("kvmha", "cluster", "diff", path or "FILE"), blanks=() if path else ["FILE"]),
             )
         )

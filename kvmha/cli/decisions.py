@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from kvmha import decision_journal
+from kvmha import dates, decision_journal
 from kvmha.errors import UserError
 from kvmha.record import plain
 
@@ -52,7 +52,8 @@ def _summary_as_json(entry: Decision) -> dict[str, Any]:
 
 def _print_entry(entry: Decision) -> None:
     print(f"{entry.subject}: {entry.said}")
-    print(f"when        {_format_time(entry.at)}, on {entry.node or 'an unknown node'}, by kvmha {entry.version}")
+    when = dates.format_utc(entry.at)
+    print(f"when        {when} UTC, on {entry.node or 'an unknown node'}, by kvmha {entry.version}")
     if entry.overridden:
         print("overridden  by an administrator")
     print(f"rules       {', '.join(entry.rules)}")
@@ -61,12 +62,6 @@ def _print_entry(entry: Decision) -> None:
     for name, value in entry.inputs.items():
         print(f"input       {name}: {_format_value(value)}")
     print(f"again       kvmha replay {entry.id}")
-
-
-def _format_time(timestamp: float) -> str:
-    from datetime import datetime, timezone
-
-    return datetime.fromtimestamp(timestamp, timezone.utc).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
 def _format_value(value: Any) -> str:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_table, start_report
@@ -39,7 +39,7 @@ def print_disks(args: argparse.Namespace, host: Host) -> int:
 def _format_row(disk: overview.DiskOverview) -> tuple[str, ...]:
     state = "from its next start on" if disk.state == overview.WAITING else f"{disk.state} {disk.work}".rstrip()
     if disk.kept_until is not None:
-        state += f", kept until {time.strftime('%Y-%m-%d %H:%M', time.localtime(disk.kept_until))}"
+        state += f", kept until {dates.format_local(disk.kept_until, dates.MINUTE)}"
     return (
         disk.guest,
         disk.target or "-",

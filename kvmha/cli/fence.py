@@ -16,6 +16,7 @@ from kvmha.features.drill import fence_proof
 from kvmha.features.power.start import power_on_fenced
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import fencing_proof, level_proofs
+from kvmha.policy.formats import format_age
 from kvmha.record import plain
 
 if TYPE_CHECKING:
@@ -167,7 +168,7 @@ def _table_rows(judged: Sequence[PathProof], *, now: float) -> Iterator[tuple[st
             f"{value:.2f} s" if trial.seconds else "-"
             for value in (*(fencing_proof.percentile(trial.seconds, part) for part in (50, 90, 100)),)
         ]
-        ages = [fencing_proof.format_age(now - at) if at else "never" for at in (trial.at, trial.cycled_at)]
+        ages = [format_age(now - at) if at else "never" for at in (trial.at, trial.cycled_at)]
         yield path.target, path.device, path.node, trial.state, *times, *ages
 
 
@@ -175,7 +176,7 @@ LEVEL_COLUMNS = ("target", "level", "devices", "state", "tested", "off after")
 
 
 def _level_row(proof: LevelProof, *, now: float) -> tuple[str, ...]:
-    age = fencing_proof.format_age(now - proof.at) if proof.at else "never"
+    age = format_age(now - proof.at) if proof.at else "never"
     seconds = f"{proof.off_s:.1f} s" if proof.off_s else "-"
     return proof.target, str(proof.level), ", ".join(proof.devices), proof.state, age, seconds
 

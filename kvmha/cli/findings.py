@@ -7,6 +7,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from kvmha.cluster import check
+from kvmha.policy.formats import format_count, format_first
 from kvmha.record import plain
 
 if TYPE_CHECKING:
@@ -59,16 +60,14 @@ def _report_lines(report: Report) -> Iterator[str]:
     if report.unknown:
         yield "not checked, for lack of facts:"
         for item in report.unknown:
-            rules = ", ".join(item.rules[:RULES_SHOWN])
-            suffix = f" and {len(item.rules) - RULES_SHOWN} more" if len(item.rules) > RULES_SHOWN else ""
-            yield f"    {item.subject}: {item.message} ({rules}{suffix})"
+            yield f"    {item.subject}: {item.message} ({format_first(item.rules, RULES_SHOWN)})"
         yield ""
     yield from _recovery_lines(report)
     counts = [
         (len([finding for finding in report.findings if finding.severity == level]), level)
         for level in check.SEVERITIES
     ]
-    summary = ", ".join(f"{count} {level}{'' if count == 1 else 's'}" for count, level in counts)
+    summary = ", ".join(format_count(count, level) for count, level in counts)
     yield f"{summary}; {report.rules} rules checked"
     if report.elsewhere:
         yield f"{len(report.elsewhere)} more rules check the nodes themselves: kvmha cluster check --live"

@@ -6,9 +6,9 @@ import contextlib
 import json
 import re
 import sys
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.cli import output
 from kvmha.cli.times import parse_period
 from kvmha.cluster.state.guest_log import select_guest_lines
@@ -72,6 +72,6 @@ def parse_since(text: str, *, now: float) -> float:
 
 def format_line(line: LogLine) -> str:
     """Return a line for people, with the local time to the millisecond, and nothing that a terminal would obey."""
-    clock = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(line.at))
+    clock = dates.format_local(line.at)
     text = f"{clock}.{int(line.at % 1 * 1000):03d} {line.node} {line.by}: {' '.join(line.text.split())}"
     return "".join(letter if letter.isprintable() else "?" for letter in text)

@@ -10,8 +10,7 @@ from kvmha.actions.status import check_table, recovery_limits
 from kvmha.actions.status.cluster_status import gather_status
 from kvmha.cli import cluster_options, output
 from kvmha.cluster.downtime import outage_history
-from kvmha.policy.fencing_proof import format_age
-from kvmha.policy.formats import format_seconds
+from kvmha.policy.formats import format_age, format_seconds
 from kvmha.policy.protection import WELL
 from kvmha.policy.recovery_objectives import BREAKS, KEEPS, NOT_PROMISED, UNKNOWN
 from kvmha.record import plain

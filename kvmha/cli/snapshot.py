@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.cli import output
 from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.change_options import make_options
@@ -132,7 +132,7 @@ def _format_row(listed: ListedSnapshot) -> tuple[str, ...]:
     snapshot = listed.snapshot
     places = ", ".join([*listed.nodes, *(["its images"] if listed.is_in_images else [])])
     lacks = f" (lacks {', '.join(listed.missing)})" if listed.missing else ""
-    return snapshot.guest, _made_at(snapshot), snapshot.id, snapshot.kind, places + lacks, _state(snapshot)
+    return snapshot.guest, dates.format_local(snapshot.at), snapshot.id, snapshot.kind, places + lacks, _state(snapshot)
 
 
 def remove(args: argparse.Namespace, host: Host) -> int:
@@ -177,14 +177,16 @@ def restore(args: argparse.Namespace, host: Host) -> int:
     chosen = snapshot_restore.choose_snapshot(host, cluster, listed, guest, args.id)
     snapshot = chosen.snapshot
     options = make_options(args, host, "snapshot restore", report)
-    confirm_loss(args, f"{guest} is stopped, and goes back to {_made_at(snapshot)}.")
+    confirm_loss(args, f"{guest} is stopped, and goes back to {dates.format_local(snapshot.at)}.")
     restored = reversible_restore.restore_snapshot(host, chosen, options, with_definition=args.with_definition)
     sizes = restored.sizes
     if args.dry_run:
         amounts = ", ".join(f"{format_bytes(size)} of {target}" for target, size in sizes.items())
-        report.step(f"{guest}: would be stopped, and restored to {_made_at(snapshot)}: {amounts}")
+        report.step(f"{guest}: would be stopped, and restored to {dates.format_local(snapshot.at)}: {amounts}")
     else:
-        report.step(f"{guest}: restored to {_made_at(snapshot)}; the cluster starts it, unless it is disabled")
+        report.step(
+            f"{guest}: restored to {dates.format_local(snapshot.at)}; the cluster starts it, unless it is disabled"
+        )
     if restored.kept is not None:
         report.step(about(guest, restored.kept.describe()))
     report.finish(
@@ -214,10 +216,6 @@ def _report(problems: Iterable[str]) -> int:
     lines = [f"kvmha: {problem}\n" for problem in problems]
     sys.stderr.writelines(lines)
     return FAILED if lines else 0
-
-
-def _made_at(snapshot: DiskSnapshot) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(snapshot.at))
 
 
 def _state(snapshot: DiskSnapshot) -> str:

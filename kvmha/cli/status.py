@@ -8,6 +8,7 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.status.cluster_status import gather_status, watch_status
 from kvmha.actions.status.status_feed import StatusFeed, format_status
 from kvmha.cli import cluster_options
@@ -43,7 +44,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         from kvmha.cli.status_tables import render_status
 
         console = Console(highlight=False)
-        console.print(render_status(snapshot, status, taken_at=_format_time(snapshot), width=console.width))
+        console.print(render_status(snapshot, status, taken_at=_describe_moment(snapshot), width=console.width))
     return 0 if status.level == WELL else NOT_WELL
 
 
@@ -93,8 +94,8 @@ def _count_losses(args: argparse.Namespace) -> int:
     return 2 if args.pairs else 1
 
 
-def _format_time(snapshot: ClusterSnapshot) -> str:
-    return time.strftime("%H:%M:%S", time.localtime(snapshot.at)) if snapshot.at is not None else ""
+def _describe_moment(snapshot: ClusterSnapshot) -> str:
+    return dates.format_local(snapshot.at, dates.CLOCK) if snapshot.at is not None else ""
 
 
 def _watch(args: argparse.Namespace, host: Host) -> int:
@@ -110,10 +111,13 @@ def _watch(args: argparse.Namespace, host: Host) -> int:
     with contextlib.suppress(KeyboardInterrupt), screen:
         for update in watch_status(host, cluster_options.chosen_files(args), losses=_count_losses(args)):
             if isinstance(update, Exception):
-                screen.update(Text(f"{time.strftime('%H:%M:%S')}  cannot reach the cluster: {update}"), refresh=True)
+                screen.update(
+                    Text(f"{dates.format_local(time.time(), dates.CLOCK)}  cannot reach the cluster: {update}"),
+                    refresh=True,
+                )
                 continue
             snapshot, status = update
             level = status.level
-            tables = render_status(snapshot, status, taken_at=_format_time(snapshot), width=screen.console.width)
+            tables = render_status(snapshot, status, taken_at=_describe_moment(snapshot), width=screen.console.width)
             screen.update(tables, refresh=True)
     return 0 if level == WELL else NOT_WELL

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import sys
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.command_frame import cluster_tasks, tasks
 from kvmha.cli.output import print_table
 from kvmha.errors import UserError
@@ -44,7 +44,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         print("no tasks")
     if not args.json:
         for work in found.unfinished:
-            since = f", since {_format_time(work.since)}" if work.since else ""
+            since = f", since {dates.format_local(work.since)}" if work.since else ""
             print(_printable(f"unfinished{since}: {describe(work)}"))
     sys.stdout.flush()
     for node, why in found.unreached.items():
@@ -58,7 +58,7 @@ def _format_row(task: tasks.Task, now: float) -> tuple[str, ...]:
     guests = ",".join(task.guests[:MOST_GUESTS]) + (",..." if len(task.guests) > MOST_GUESTS else "")
     note = f"process {task.pid}" if is_running else task.remedy
     cells = (
-        _format_time(task.started_at),
+        dates.format_local(task.started_at),
         "-" if until is None else format_duration(until - task.started_at),
         task.node,
         task.user,
@@ -66,10 +66,6 @@ def _format_row(task: tasks.Task, now: float) -> tuple[str, ...]:
         f"{task.result} ({note})" if note else task.result,
     )
     return tuple(map(_printable, cells))
-
-
-def _format_time(at: float) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(at))
 
 
 def _printable(text: str) -> str:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.policy import update_run
 from kvmha.policy.formats import format_count, format_duration
 from kvmha.remedy import advise, with_remedy
@@ -69,7 +69,7 @@ def status_lines(run: UpdateRun, now: float, safe_state: str = "") -> Iterator[s
 
     ``safe_state`` is in what state one that has stopped has left its next node.
     """
-    when = time.strftime("%Y-%m-%d %H:%M", time.localtime(run.began_at))
+    when = dates.format_local(run.began_at, dates.MINUTE)
     if run.state == update_run.RUNNING:
         yield f"update of {when}: run from {run.runner}, about {format_duration(run.seconds_left(now))} left"
     else:

@@ -7,8 +7,8 @@ OCF_TRACE_RA, and OCF_TRACE_FILE to /dev/stderr. pcs takes only parameters that 
 from __future__ import annotations
 
 import posix
-import time
 
+from kvmha import dates
 from kvmha.host import CommandError
 from kvmha.ocf.spec import Param, parse_params
 
@@ -89,7 +89,7 @@ def _open_destination(agent: str, env: OcfEnv, host: Host, values: Mapping[str, 
     if path == "/dev/stderr" or (not path and not env.is_from_pacemaker and posix.isatty(0)):
         return STDERR
     if not path.startswith("/"):
-        stamp = time.strftime("%Y-%m-%d.%H:%M:%S", time.localtime(host.wall_clock()))
+        stamp = dates.format_local(host.wall_clock(), "%Y-%m-%d.%H:%M:%S")
         path = f"{values['trace_dir']}/{agent}/{env.instance}.{env.action}.{stamp}"
 
     def open_file() -> int:

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy import backup_records, units
+from kvmha.policy import backup_records
 from kvmha.policy.backup_records import BackupRecord, UpkeepRecord
-from kvmha.policy.fencing_proof import format_age
+from kvmha.policy.formats import format_age
 from kvmha.policy.scores import INFINITY
 from kvmha.policy.time_window import DAY_MIN, parse_window
+from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -27,7 +28,6 @@ PASSWORD_FILE = "/etc/kvmha/backup.key"
 NEVER = "never"
 """In the place of a guest's interval: it is not backed up."""
 
-DAY_S = units.DAY_S
 FIRST_SUNDAY_S = 3 * DAY_S
 """1970-01-04, from which intervals are counted: weekly backups are made on Sundays."""
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from kvmha.policy import backup_plan, backup_records
-from kvmha.policy.backup_plan import DAY_S
-from kvmha.policy.fencing_proof import format_age
+from kvmha.policy.formats import format_age
+from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 
 if TYPE_CHECKING:

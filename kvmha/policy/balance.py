@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
 HOME = "prefers"
 PROCESSORS = "processors"
 
-DAY_S = 86400.0
 WEEK_S = 7 * DAY_S
 
 # The wait from which a node is short of processors, and below which it may take a guest for that reason.

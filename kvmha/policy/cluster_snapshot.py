@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal
 
+from kvmha.policy.booleans import is_true
 from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 from kvmha.policy.own_constraints import OwnConstraint
@@ -309,17 +310,16 @@ class ClusterSnapshot(Record):
     @property
     def is_fencing_on(self) -> bool:
         """Whether Pacemaker fences; it does so unless told not to."""
-        return self.properties.get("stonith-enabled", "true").lower() not in ("false", "off", "no", "n", "0")
+        return is_true(self.properties.get("stonith-enabled", ""), default=True)
 
     @property
     def is_symmetric(self) -> bool:
         """Whether a resource may run wherever no constraint speaks against it."""
-        value = self.properties.get("symmetric-cluster", "true").strip().lower()
-        return value not in ("false", "off", "no", "n", "0")
+        return is_true(self.properties.get("symmetric-cluster", ""), default=True)
 
     def is_property_true(self, name: str) -> bool:
         """Tell whether a property that is false by default is set."""
-        return self.properties.get(name, "").strip().lower() in ("true", "on", "yes", "y", "1")
+        return is_true(self.properties.get(name, ""))
 
     def seconds(self, name: str) -> float:
         """Return a property that is a time, which stands here in seconds or milliseconds; 0 where it is not set."""

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import json
 
+from kvmha.policy.formats import format_age as format_age
 from kvmha.policy.formats import format_count
 from kvmha.policy.units import CLOCK_AHEAD_S as CLOCK_AHEAD_S
+from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 
@@ -27,7 +29,6 @@ ATTRIBUTE = "kvmha-fence-proof"
 FENCED_ATTRIBUTE = "kvmha-fenced"
 """The permanent attribute that keeps when a node was last fenced: Pacemaker's history ends with the cluster's stop."""
 
-DAY_S = 86_400.0
 
 MOST_TRIES = 9
 """How often one command may try a path."""
@@ -263,13 +264,3 @@ def _format_span(seconds: float) -> str:
     if minutes >= 120:
         return f"{-(-minutes // 60)} hours"
     return "minute" if minutes == 1 else f"{minutes} minutes"
-
-
-def format_age(seconds: float) -> str:
-    """Return an age in words."""
-    hours = seconds / 3600
-    if hours >= 48:
-        return f"{hours / 24:.0f} days ago"
-    if hours >= 2:
-        return f"{round(hours)} hours ago"
-    return f"{format_count(int(seconds // 60), 'minute')} ago" if seconds >= 60 else "just now"

@@ -9,6 +9,8 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING
 
+from kvmha.policy.units import DAY_S, HOUR_S
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -19,8 +21,6 @@ if TYPE_CHECKING:
     Step = tuple[float, float]
     """Seconds, and what was added in them."""
 
-HOUR_S = 3600.0
-DAY_S = 86_400.0
 
 KEPT_POINTS = 30 * 24
 """One for each hour of a month. They are counted, so that a clock that jumps ahead drops none."""

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from kvmha.policy.fencing_proof import format_age
-from kvmha.policy.formats import format_bytes, format_count
-from kvmha.policy.pool_growth import DAY_S, HOUR_S
+from kvmha.policy.formats import format_age, format_bytes, format_count, format_first
 from kvmha.policy.pools import FULL_PERCENT, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
+from kvmha.policy.units import DAY_S, HOUR_S
 from kvmha.record import Record
 from kvmha.remedy import Remedy, advise, join, remedies_of
 
@@ -218,7 +217,7 @@ def describe_fill(state: PoolState) -> str:
 
 def name_first(names: Sequence[str]) -> str:
     """Return the first few of some names, and how many more there are."""
-    return ", ".join(names[:3]) + (f" and {len(names) - 3} more" if len(names) > 3 else "")
+    return format_first(names, 3)
 
 
 def format_time_left(seconds: float) -> str:

@@ -5,6 +5,7 @@ Invariant: models and features are libvirt's names, and libvirt says which featu
 
 from __future__ import annotations
 
+from kvmha.policy.formats import format_first
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -121,6 +122,4 @@ def compare(guest: Cpu, source: NodeProcessor, target: NodeProcessor) -> CpuComp
 
 def format_features(features: Iterable[str]) -> str:
     """Return the first names for a message, and the number of the others."""
-    names = tuple(features)
-    more = f" and {len(names) - MOST_NAMES} more" if len(names) > MOST_NAMES else ""
-    return ", ".join(names[:MOST_NAMES]) + more
+    return format_first(features, MOST_NAMES)

@@ -5,8 +5,8 @@ Invariant: a copy counts only if this node sees now that it is current; one that
 
 from __future__ import annotations
 
+from kvmha.policy.formats import format_kib
 from kvmha.policy.replica import CONNECTED, DISK_LOST, STANDALONE, UP_TO_DATE, WELL, Peer, Replica, judge_health
-from kvmha.policy.split_brain import format_kib
 from kvmha.record import Record
 
 TYPE_CHECKING = False

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.split_brain import format_kib
-from kvmha.policy.units import TIB
+from kvmha.policy.formats import format_kib
+from kvmha.policy.units import DAY_S, TIB
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
     from kvmha.policy.pools import PoolDisk
 
-DAY_S = 86_400.0
 
 INTERVAL_S = 30 * DAY_S
 OVERDUE_S = 2 * INTERVAL_S

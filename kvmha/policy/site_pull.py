@@ -8,10 +8,10 @@ from __future__ import annotations
 import uuid as uuids
 from typing import TYPE_CHECKING, Any
 
-from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_switch import is_done
+from kvmha.policy.units import DAY_S
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:

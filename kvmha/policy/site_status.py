@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.policy import backup_plan, backup_records, backup_upkeep, disk_marks, site, site_switch, units
-from kvmha.policy.fencing_proof import format_age
-from kvmha.policy.formats import format_bytes, format_count
+from kvmha.policy.formats import format_age, format_bytes, format_count
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss
+from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 from kvmha.remedy import advise, join, with_condition, with_remedy
 
@@ -258,7 +258,7 @@ def overdue_after_s(replica: Replica, load: float) -> float:
 
     ``load`` is the part of the line that all changes take. A line that is too slow excuses one interval at most.
     """
-    every_s = replica.every_s or backup_plan.DAY_S
+    every_s = replica.every_s or DAY_S
     return backup_plan.overdue_after_s(every_s, replica.window) + PULL_WAIT_S + round(every_s * min(load, 1.0))
 
 

@@ -7,7 +7,7 @@ promoted side is never given up under what uses it, and a side that was not seen
 from __future__ import annotations
 
 from kvmha.policy import peer_data
-from kvmha.policy.formats import format_duration
+from kvmha.policy.formats import format_duration, format_kib
 from kvmha.policy.replica import CONNECTED, CONSISTENT, DISKLESS, OUTDATED, PRIMARY, STANDALONE, UP_TO_DATE
 from kvmha.record import Record
 
@@ -191,12 +191,3 @@ def describe_replicas(sides: dict[str, SplitReplica | None], now: float) -> tupl
         if side.parted_at is not None:
             lines.append(f"  alone for {format_duration(now - side.parted_at)}")
     return tuple(lines)
-
-
-def format_kib(kib: float) -> str:
-    """Return a quantity of data in words."""
-    for unit in ("KiB", "MiB", "GiB"):
-        if kib < 1024:
-            return f"{kib:.0f} {unit}" if unit == "KiB" else f"{kib:.1f} {unit}"
-        kib /= 1024
-    return f"{kib:.1f} TiB"

@@ -9,6 +9,7 @@ Each function returns the reason in one sentence, or None.
 
 from __future__ import annotations
 
+from kvmha.policy.units import KIB_PER_MIB
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -28,8 +29,6 @@ QEMU_BASE_KIB = 96 * 1024
 PAGE_TABLES = 512
 """What QEMU needs beside the guest's memory: its own code, heap and devices, and page tables, of which eight bytes map
 four KiB, once for the process (an estimate on the low side: a refusal shall not be wrong)."""
-
-KIB_PER_MIB = 1024
 
 
 class PeerNode(Record):

@@ -9,6 +9,9 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+from kvmha.policy.formats import format_count
+from kvmha.policy.units import HOUR_S
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
@@ -28,7 +31,6 @@ NO_ANSWER = "an answer of libvirt"
 VERSION = 1
 """The version of the report's text; a reader ignores any other."""
 
-HOUR_S = 3600.0
 
 FRESH_S = 24 * HOUR_S
 """How long a report counts."""
@@ -89,7 +91,7 @@ def parse_report(text: str, *, now: float) -> dict[str, tuple[str, ...]] | None:
 
 def _file_names(entry: list[Any]) -> tuple[str, ...]:
     names = [name for name in entry if isinstance(name, str)]
-    counts = [f"{count} {'more ' if names else ''}file{'' if count == 1 else 's'}" for count in entry[len(names) :]]
+    counts = [format_count(count, "more file" if names else "file") for count in entry[len(names) :]]
     return (*names, *counts)
 
 

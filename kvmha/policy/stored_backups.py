@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.time_window import parse_window
+from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 
 if TYPE_CHECKING:

@@ -10,13 +10,17 @@ MIB = 1 << 20
 GIB = 1 << 30
 TIB = 1 << 40
 
+KIB_PER_MIB = 1 << 10
+KIB_PER_GIB = 1 << 20
+
+HOUR_S = 3_600
 DAY_S = 86_400
 
 CLOCK_AHEAD_S = 60.0
 """How far the clock of another node may be ahead of ours; what is further in the future proves nothing."""
 
 DURATION = re.compile(r"([0-9]{1,9}) ?(?:(s|sec|seconds?)|(m|min|minutes?)|(h|hours?)|(d|days?)|(w|weeks?))", re.ASCII)
-UNITS_S = (1, 60, 3600, 86_400, 7 * 86_400)
+UNITS_S = (1, 60, HOUR_S, DAY_S, 7 * DAY_S)
 
 SIZE = re.compile(r"([0-9]{1,15}) ?(?:([kmgt])(?:ib)?)?", re.ASCII | re.IGNORECASE)
 UNITS_BYTES = {"k": KIB, "m": MIB, "g": GIB, "t": TIB}

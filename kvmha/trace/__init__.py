@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import itertools
 import re
-import time
 
+from kvmha import dates
 from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout
 
 TYPE_CHECKING = False
@@ -115,7 +115,7 @@ class Trace:
 
     def _format(self, text: str, node: str) -> str:
         now = self._host.wall_clock()
-        clock = time.strftime("%H:%M:%S", time.localtime(now))
+        clock = dates.format_local(now, dates.CLOCK)
         line = f"debug: {clock}.{int(now % 1 * 1000):03} {node or self._node} {text}"
         return "".join(letter if letter.isprintable() else "?" for letter in line) + "\n"
 

@@ -75,7 +75,7 @@ def node(tmp_path, monkeypatch):
 
 def test_an_empty_device_gets_the_pool_also_in_a_second_run(node):
     new = node.inspect().new
-    assert new_thin_pools.describe(new).endswith(f"{node.device}: 8192.0 GiB, chunks of 64 KiB, 15.8 GiB of metadata")
+    assert new_thin_pools.describe(new).endswith(f"{node.device}: 8.0 TiB, chunks of 64 KiB, 15.8 GiB of metadata")
     node.give_lvcreate("exit 5")
     with pytest.raises(ApplyError):
         new_thin_pools.make_pool(node, new)

@@ -185,7 +185,7 @@ def read_info(cluster, node):
 def test_a_guest_is_made_in_a_pool_and_grows_while_it_runs(cluster, pool):  # noqa: F811
     (pool / "image.raw").write_bytes(BOOT_SECTOR)
     command = in_pool("new1", "disk=2T", f"image={FOLDER}/image.raw", "prefers=n2")
-    assert "would be made: disk vda, 2048.0 GiB in nas" in kvmha(cluster, "n1", *command, "--dry-run").out
+    assert "would be made: disk vda, 2.0 TiB in nas" in kvmha(cluster, "n1", *command, "--dry-run").out
     assert not read_disks(cluster)
     assert kvmha(cluster, "n1", *command).out.endswith("new1: running on n2\n")
     (disk,) = read_disks(cluster)

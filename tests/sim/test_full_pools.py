@@ -157,7 +157,7 @@ def test_a_disk_that_a_command_is_making_is_not_deleted():
 
 @pytest.mark.parametrize(
     ("sector_size", "rc", "message"),
-    [(4096, 2, "512 bytes on n1, 4096 bytes on n2"), (512, 0, "2048.0 GiB is more than the size of the pool fast")],
+    [(4096, 2, "512 bytes on n1, 4096 bytes on n2"), (512, 0, "2.0 TiB is more than the size of the pool fast")],
 )
 def test_what_is_against_a_new_disk_is_said(sector_size, rc, message):
     world = pair()

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, PRIMARY_AGENT
 from kvmha.policy.formats import format_count
@@ -69,7 +69,7 @@ def _list_contents(document: Document) -> dict[str, object]:
 
 def keep(host: Host, own: Document, missing: list[str]) -> str:
     """Keep a configuration with the list of what is missing of it; return the folder. Raises OSError."""
-    folder = f"{FOLDER}/{time.strftime('%Y%m%dT%H%M%S', time.gmtime(host.wall_clock()))}"
+    folder = f"{FOLDER}/{dates.format_utc(host.wall_clock(), dates.STAMP)}"
     host.write(f"{folder}/cib.xml", own.text, mode=0o600)
     for name, stored in read_definitions(own).items():
         host.write(f"{folder}/guests/{name.replace('/', '_')}.xml", stored.xml, mode=0o600)

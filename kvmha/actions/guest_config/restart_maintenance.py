@@ -6,9 +6,9 @@ of such a node for stopped, and would start them a second time.
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.nodes import lock
 from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.remedy import advise, with_remedy
@@ -48,7 +48,7 @@ def is_on(live: cib.Cib) -> bool:
 
 def enter_maintenance(access: NodeAccess) -> str:
     """Begin the maintenance, or take it over, and return its mark. Raises CommandError."""
-    mark = f"{access.here} at {time.strftime('%Y-%m-%d %H:%M:%S', time.localtime(access.host.wall_clock()))}"
+    mark = f"{access.here} at {dates.format_local(access.host.wall_clock())}"
     cib.apply_edit(access.host, lambda root: _write(root, mark))
     return mark
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
-from kvmha import system_log
+from kvmha import dates, system_log
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users
@@ -167,7 +166,7 @@ class Prune:
         until = disk.unused_since + KEPT_S
         self.kept.append(KeptDisk(name=disk.name, until=until))
         why = f"left by an interrupted {disk.work} for {disk.guest}" if disk.work else "unused"
-        self._pools.report(f"{disk.name}: {why}, kept until {time.strftime('%Y-%m-%d %H:%M', time.localtime(until))}")
+        self._pools.report(f"{disk.name}: {why}, kept until {dates.format_local(until, dates.MINUTE)}")
 
 
 def _read_namers(live: Cib) -> object:

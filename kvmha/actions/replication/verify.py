@@ -14,11 +14,10 @@ from kvmha.actions.replication import page_comparison, replica_checks, resync, s
 from kvmha.actions.replication.storage_report import StorageCheck
 from kvmha.host import CommandError, CommandFailed, CommandMissing
 from kvmha.policy import replica_comparison, resync_progress
-from kvmha.policy.formats import format_duration
+from kvmha.policy.formats import format_duration, format_kib
 from kvmha.policy.replica import CONNECTED, PRIMARY
 from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.policy.resync_progress import ResyncSample
-from kvmha.policy.split_brain import format_kib
 from kvmha.policy.units import KIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy

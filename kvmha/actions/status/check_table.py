@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster import check
 from kvmha.cluster.check.rule import ERROR, run_rules
-from kvmha.policy.formats import format_duration
+from kvmha.policy.formats import format_duration, format_first
 from kvmha.policy.protection import BAD, NOT_PROTECTED, REDUCED, WELL, ProtectionPoint
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, join, remedies_of
@@ -190,9 +190,7 @@ def _find_again(findings: Sequence[Finding], facts: Facts) -> list[Finding]:
 
 
 def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> ProtectionPoint:
-    subjects = ", ".join(finding.subjects[:MOST_SUBJECTS])
-    if len(finding.subjects) > MOST_SUBJECTS:
-        subjects += f" and {len(finding.subjects) - MOST_SUBJECTS} more"
+    subjects = format_first(finding.subjects, MOST_SUBJECTS)
     steps = [Advice(" ".join(step.split()), remedies_of(step)) for step in finding.commands or finding.by_hand]
     remedy = join("; ", steps) or "in cluster.yaml, " + finding.yaml
     if len(steps) > MOST_STEPS:

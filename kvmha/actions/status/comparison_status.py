@@ -8,9 +8,8 @@ from kvmha.actions.pools import replica_doubts
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.pool_resources import list_resources
 from kvmha.policy import replica_comparison
-from kvmha.policy.formats import format_count, format_duration
+from kvmha.policy.formats import format_count, format_duration, format_kib
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
-from kvmha.policy.split_brain import format_kib
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import comparisons, pool_disks
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import datetime
 import json
 from typing import TYPE_CHECKING
 
-from kvmha import alert
+from kvmha import alert, dates
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import outage_history
 from kvmha.errors import UserError
@@ -101,5 +100,5 @@ def _limit_alert(entry: RecoveryObjective, before: LastVerdict | None, last_chan
 def _describe_prediction(before: LastVerdict | None) -> str:
     if before is None or before.foretold_s is None:
         return ""
-    at = datetime.datetime.fromtimestamp(before.at, datetime.timezone.utc)
-    return f"the prediction was {format_seconds(before.foretold_s)} with the configuration of {at:%Y-%m-%d %H:%M} UTC"
+    at = dates.format_utc(before.at, dates.MINUTE)
+    return f"the prediction was {format_seconds(before.foretold_s)} with the configuration of {at} UTC"

@@ -21,8 +21,7 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import fencing_proof, recovery_objectives, site_status
 from kvmha.policy.cluster_snapshot import ADDRESS, GUEST
-from kvmha.policy.fencing_proof import format_age
-from kvmha.policy.formats import format_seconds
+from kvmha.policy.formats import format_age, format_seconds
 from kvmha.policy.protection import BAD
 from kvmha.policy.run_state import RUNNING
 from kvmha.record import Record

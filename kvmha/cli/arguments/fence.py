@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.cli.arguments import add_change_options, add_override_gate
 from kvmha.policy import fencing_proof
+from kvmha.policy.units import DAY_S
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ def add(subparsers: Any) -> None:
         description="Query the power state of every fence device's target, by the real fence agent with the device's "
         "own options, from every node that may have to use it. No power is switched without --power-cycle, which "
         "runs the drill power-cut with all its gates. The cluster keeps the results, and they count for "
-        f"{fencing_proof.FRESH_S / fencing_proof.DAY_S:.0f} days (kvmha status). Exit code 0: every path is proven; "
+        f"{fencing_proof.FRESH_S / DAY_S:.0f} days (kvmha status). Exit code 0: every path is proven; "
         "1: one failed, or was not tried lately; 2: bad input.",
     )
     prove.add_argument("--node", metavar="NODE", help="only the paths that fence this node")

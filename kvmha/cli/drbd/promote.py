@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.replication import promote
 from kvmha.cli.drbd.terminal import confirm_resource
 from kvmha.cli.output import start_report
-from kvmha.policy.split_brain import format_kib
+from kvmha.policy.formats import format_kib
 
 if TYPE_CHECKING:
     import argparse

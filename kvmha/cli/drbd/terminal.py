@@ -7,8 +7,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from kvmha.cli.messages import check_confirmation, confirm
-from kvmha.policy.formats import format_duration
-from kvmha.policy.split_brain import format_kib
+from kvmha.policy.formats import format_duration, format_kib
 
 if TYPE_CHECKING:
     import argparse

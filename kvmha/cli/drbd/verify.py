@@ -9,7 +9,7 @@ from kvmha.cli import output
 from kvmha.cli.drbd.terminal import ProgressLine
 from kvmha.cli.storage_report import print_checks
 from kvmha.errors import UserError
-from kvmha.policy.split_brain import format_kib
+from kvmha.policy.formats import format_kib
 
 if TYPE_CHECKING:
     import argparse

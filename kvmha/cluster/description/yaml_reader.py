@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import yaml
 
 from kvmha.cluster.description import parsers
+from kvmha.policy.formats import format_list
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_hidden, is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import escaping
@@ -93,7 +94,7 @@ def number_field(name: str, unit: str, least: int, most: int, help: str, **more:
 
 def choice_field(name: str, choices: tuple[str, ...], help: str, **more: Any) -> Field:
     """Return a field for one of a few words."""
-    expects = f"{', '.join(choices[:-1])} or {choices[-1]}" if len(choices) > 1 else choices[0]
+    expects = format_list(choices, "or")
     # Free, because on and off are words here as well.
     return Field(name=name, parse=parsers.one_of(*choices), free=True, help=help, expects=expects, **more)
 

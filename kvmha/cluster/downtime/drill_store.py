@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final, Literal
 
-from kvmha import system_log
+from kvmha import dates, system_log
 from kvmha.cluster.downtime.drill_records import DrillOrder, Outcome
 from kvmha.errors import UserError
 from kvmha.nodes import lock
@@ -51,10 +51,8 @@ REPORT_SUFFIXES = ("html", "xml", "log", JOURNALS)
 
 def new_id(host: Host, drill: str) -> str:
     """Return a name that sorts by time."""
-    from datetime import datetime, timezone
 
-    moment = datetime.fromtimestamp(host.wall_clock(), timezone.utc)
-    return f"{moment.strftime('%Y%m%dT%H%M%S')}-{drill}"
+    return f"{dates.format_utc(host.wall_clock(), dates.STAMP)}-{drill}"
 
 
 def file_path(drill_id: str, suffix: str = "json") -> str:

@@ -11,6 +11,7 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import failover, placement, whatif_answer
 from kvmha.policy.cluster_snapshot import GUEST, REPLICA
 from kvmha.policy.failover import ERROR, NOTE, WARNING, Caution, FailureEvent
+from kvmha.policy.formats import format_first
 from kvmha.policy.scheduler_plan import PlannedTransition
 from kvmha.policy.whatif_answer import DOWN, HELD, STOPS, Answer, SimulatedEvents
 from kvmha.remedy import problem_of
@@ -180,9 +181,8 @@ def _not_at_rest(snapshot: ClusterSnapshot, now: crm_simulate.Transition) -> tup
     changes = [change for change in now.changes if change.action not in UNDISTURBING]
     if not changes:
         return ()
-    actions = ", ".join(f"{change.action} {change.subject}" for change in changes[:4])
-    more = f" and {len(changes) - 4} more" if len(changes) > 4 else ""
-    message = f"the cluster is not idle; even without these events, Pacemaker would do: {actions}{more}"
+    actions = format_first((f"{change.action} {change.subject}" for change in changes), 4)
+    message = f"the cluster is not idle; even without these events, Pacemaker would do: {actions}"
     return (Caution(code="not-at-rest", severity=WARNING, subject=snapshot.cluster or "cluster", said=message),)
 
 

@@ -12,6 +12,7 @@ import re
 from typing import TYPE_CHECKING
 
 from kvmha.features.adopt.differences import SHELL_TRUE, name_differences
+from kvmha.policy.booleans import is_true
 from kvmha.record import Record
 from kvmha.resources.floating_ip.params import PARAMS as ADDRESS_PARAMS
 from kvmha.resources.virtual_domain.params import PARAMS as GUEST_PARAMS
@@ -137,7 +138,7 @@ def _guest_to_kvmha(translator: _Translator) -> None:
     for name in ("unset_utilization_cpu", "unset_utilization_host_memory", "unset_utilization_hv_memory"):
         translator.drop(name, "the agent writes utilization only where it is asked to")
     _keep_false(translator, GUEST_PARAMS)
-    if translator.params.get("seapath", "").lower() in TRUE_VALUES:
+    if translator.params.get("seapath", "") in SHELL_TRUE:
         translator.refusals.append("seapath=true: not supported (it keeps the definition in an RBD image)")
     _drop_unused_port(translator)
     _drop_unused_user(translator)
@@ -174,10 +175,6 @@ def _drop_unused_port(translator: _Translator) -> None:
         translator.drop("migrateport", "the shell agent uses it only together with migration_network_suffix")
 
 
-TRUE_VALUES = ("1", "yes", "true", "ja", "on")
-"""What the shell agents take for true (ocf_is_true in resource-agents)."""
-
-
 def _address_to_kvmha(translator: _Translator) -> None:
     params = translator.params
     _keep_false(translator, ADDRESS_PARAMS)
@@ -197,7 +194,7 @@ def _address_to_kvmha(translator: _Translator) -> None:
     for name in ("mac", "clusterip_hash", "clusterip_firewall"):
         if params.get(name):
             translator.refusals.append(f"{name}={params[name]}: not supported (one address on several nodes at a time)")
-    if params.get("unique_clone_address", "").lower() in TRUE_VALUES:
+    if params.get("unique_clone_address", "") in SHELL_TRUE:
         translator.refusals.append(
             "unique_clone_address: not supported (give each address a resource of its own first)"
         )
@@ -283,7 +280,7 @@ DROPPED_REPLICA_PARAMETERS = {
 
 
 def _check_replica_clone(translator: _Translator, clone: Mapping[str, str]) -> None:
-    if clone.get("promotable", "").lower() not in TRUE_VALUES:
+    if not is_true(clone.get("promotable", "")):
         translator.refusals.append("not in a promotable clone (without one the shell agent is never promoted either)")
     most = clone.get("promoted-max") or clone.get("master-max") or "1"
     if most != "1":
@@ -296,12 +293,9 @@ def shell_agent_errors(agent: str, params: Mapping[str, str], clone: Mapping[str
     if SHELL_AGENTS[agent] != "ocf:linbit:drbd":
         return []
     errors = []
-    if clone.get("promotable", "").lower() not in TRUE_VALUES:
+    if not is_true(clone.get("promotable", "")):
         errors.append("not in a promotable clone, where the shell agent takes a promoted device for a failed one")
-    has_notifications = (
-        clone.get("notify", "").lower() in TRUE_VALUES
-        or params.get("ignore_missing_notifications", "").lower() in TRUE_VALUES
-    )
+    has_notifications = is_true(clone.get("notify", "")) or params.get("ignore_missing_notifications", "") in SHELL_TRUE
     if not has_notifications:
         errors.append(
             "notify=true is missing on its clone: the shell agent neither starts nor promotes without it (set it first)"

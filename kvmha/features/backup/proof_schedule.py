@@ -12,6 +12,7 @@ from kvmha.errors import UserError
 from kvmha.features.backup import node_work, proof, schedule
 from kvmha.host import CommandError
 from kvmha.policy import backup_plan
+from kvmha.policy.units import KIB_PER_MIB
 from kvmha.record import Record
 from kvmha.tools import restic
 from kvmha.tools.nbd import nbdkit
@@ -19,8 +20,6 @@ from kvmha.tools.nbd import nbdkit
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.policy.backup_records import ProofRecord
-
-KIB_PER_MIB = 1024
 
 
 class ProofOutcome(Record):

@@ -16,7 +16,7 @@ from kvmha.features.drill import catalogue, revert
 from kvmha.host import SIGTERM, CommandError
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.fencing_proof import format_age
+from kvmha.policy.formats import format_age
 from kvmha.remedy import advise
 from kvmha.tools.linux import processes
 

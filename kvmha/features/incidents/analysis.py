@@ -12,7 +12,7 @@ from kvmha.cluster.downtime.drill_records import BEGINS, Recovery
 from kvmha.features.incidents.store import IncidentMoment
 from kvmha.policy import action_times, protection, recovery_savings, stopped_resources
 from kvmha.policy.cluster_snapshot import ADDRESS, GUEST
-from kvmha.policy.formats import format_count
+from kvmha.policy.formats import format_count, format_first, format_list
 from kvmha.policy.timing import exact_time
 from kvmha.record import Record
 from kvmha.tools.systemd import cluster_log
@@ -383,8 +383,7 @@ def _describe_outages(recoveries: Sequence[Recovery]) -> str:
 
 
 def _name_some(names: Sequence[str]) -> str:
-    shown = list(names) if len(names) <= MAX_NAMES else [*names[: MAX_NAMES - 1], f"{len(names) - MAX_NAMES + 1} more"]
-    return " and ".join(filter(None, (", ".join(shown[:-1]), shown[-1])))
+    return format_list(names) if len(names) <= MAX_NAMES else format_first(names, MAX_NAMES - 1)
 
 
 # ------------------------------------------------------------- what took time

@@ -10,7 +10,7 @@ import contextlib
 import json
 from typing import TYPE_CHECKING
 
-from kvmha import alert
+from kvmha import alert, dates
 from kvmha.actions.status.cluster_status import gather_status
 from kvmha.alert import Alert
 from kvmha.cluster.state import cluster_source, fence_trials
@@ -237,10 +237,9 @@ def _list_members(status: ClusterStatus) -> tuple[str, ...]:
 
 def _make_id(at: float, subject: str) -> str:
     """Return a name that sorts by time and can be that of a file."""
-    from datetime import datetime, timezone
 
     plain_subject = "".join(letter if letter.isalnum() or letter in "._-" else "-" for letter in subject)
-    return f"{datetime.fromtimestamp(at, timezone.utc):%Y%m%dT%H%M%S}-{plain_subject}"
+    return f"{dates.format_utc(at, dates.STAMP)}-{plain_subject}"
 
 
 def read_cluster_before(host: Host, at: float, until: float = float("inf")) -> tuple[ClusterSnapshot | None, str]:

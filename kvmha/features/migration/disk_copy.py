@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.command_frame import guest_watch
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -243,9 +244,8 @@ class DiskCopy:
 
     def _rename_source_disks(self) -> None:
         """Rename the source's disks; read-only ones, which others may use too, keep their names."""
-        from datetime import datetime, timezone
 
-        timestamp = datetime.fromtimestamp(self.host.wall_clock(), timezone.utc).strftime("%Y%m%dT%H%M%SZ")
+        timestamp = dates.format_utc(self.host.wall_clock(), "%Y%m%dT%H%M%SZ")
         paths = [file.path for file in self.files if not file.is_read_only]
         self._new_names = {path: f"{path}.moved-to-{self.target}-{timestamp}" for path in paths}
         self._write_state()

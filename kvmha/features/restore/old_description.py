@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from typing import TYPE_CHECKING
 
 import yaml
 
+from kvmha import dates
 from kvmha.cluster.description import yaml_editor
 from kvmha.errors import UserError, no_such
 from kvmha.features.restore.stored_cluster import find_stood_by
@@ -62,7 +62,7 @@ def format_for_new_cluster(stored: StoredGuest) -> str:
     The restore brings the guests, on disks of pools. Raises UserError.
     """
     text = stored.description
-    made_at = time.strftime("%Y-%m-%d %H:%M", time.localtime(stored.backup.at))
+    made_at = dates.format_local(stored.backup.at, dates.MINUTE)
     notes = [f"From the backup of {stored.backup.guest} of {made_at}. Write the passwords in place of {HIDDEN}"]
     try:
         values = yaml_editor.read_values(text)

@@ -5,9 +5,9 @@ Its record has the definition and the firmware only as far as the restore replac
 
 from __future__ import annotations
 
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.guest_data import thin_replicas
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.state import cluster_source
@@ -57,7 +57,7 @@ class KeptState(Record):
 
     def describe(self) -> str:
         """Return the sentence for people."""
-        until = time.strftime("%Y-%m-%d %H:%M", time.localtime(self.until))
+        until = dates.format_local(self.until, dates.MINUTE)
         return with_remedy(f"its state before the restore is kept until {until}", advise(self.command, "undoes it"))
 
 

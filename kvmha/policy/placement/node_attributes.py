@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy import normalize
 from kvmha.policy.cluster_snapshot import GUEST
+from kvmha.policy.formats import format_first
 
 if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
@@ -112,8 +113,6 @@ def describe_unchecked(snapshot: ClusterSnapshot) -> str:
             notes.append(f"not checked whether each node has the guests' {KIND_NAMES[kind]} ({example}; {remedy})")
     unread = [guest.name for guest in guests if guest.needs is None]
     if unread and kinds:
-        more = f" and {len(unread) - 1} more" if len(unread) > 1 else ""
-        notes.append(
-            f"no definition was read of {unread[0]}{more}, so the devices and networks that it needs are not checked"
-        )
+        names = format_first(unread, 1)
+        notes.append(f"no definition was read of {names}, so the devices and networks that it needs are not checked")
     return "; ".join(notes)

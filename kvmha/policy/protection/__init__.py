@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy import run_state, stopped_resources
 from kvmha.policy.protection.data_points import judge_backup, judge_disks, judge_firmware
-from kvmha.policy.protection.fencing_point import DAY_S, STALE_PROOF_S, judge_fencing
+from kvmha.policy.protection.fencing_point import STALE_PROOF_S, judge_fencing
 from kvmha.policy.protection.guests import as_watched, judge_guests, list_cluster_guests
 from kvmha.policy.protection.node_points import NODE_REMEDIES, judge_management, judge_nodes, judge_quorum, judge_split
 from kvmha.policy.protection.records import (
@@ -46,7 +46,6 @@ __all__ = [
     "REDUCED",
     "ROOM",
     "STALE_PROOF_S",
-    "DAY_S",
     "NODE_REMEDIES",
     "UNKNOWN",
     "WELL",

@@ -8,11 +8,10 @@ from kvmha.policy import (
     backup_plan,
     backup_upkeep,
     failover,
-    fencing_proof,
     placement,
 )
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.formats import format_count
+from kvmha.policy.formats import format_age, format_count
 from kvmha.policy.placement.host_fit import BANNED
 from kvmha.policy.protection.records import (
     BAD,
@@ -70,7 +69,7 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
             copy = record.copies.get(node, 0)
             is_banned = any(reason.code == BANNED for reason in placement.reasons_against(cluster, name, node))
             if copy < record.generation and not is_banned:
-                age = fencing_proof.format_age(now - copy)
+                age = format_age(now - copy)
                 problems.append(f"{name}: {node} has {f'an older copy, made {age}' if copy else 'no copy'}")
                 names.append(name)
     if problems:
@@ -84,7 +83,7 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
         )
         return
     name, record = max(guests, key=lambda guest: guest[1].generation)
-    newest = f"last change: {name}, {fencing_proof.format_age(now - record.generation)}"
+    newest = f"last change: {name}, {format_age(now - record.generation)}"
     message = f"UEFI variables and TPM of {format_count(len(guests), 'guest')} are on all their nodes"
     yield ProtectionPoint(name="firmware", level=WELL, said=f"{message}; {newest}", summary=message)
 
@@ -111,11 +110,7 @@ def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Prote
         )
         return
     oldest = max((state for state in states if state.last), key=lambda state: state.age_s or 0.0, default=None)
-    age = (
-        f"oldest backup: {oldest.guest}, {fencing_proof.format_age(oldest.age_s or 0.0)}"
-        if oldest
-        else "all at another site"
-    )
+    age = f"oldest backup: {oldest.guest}, {format_age(oldest.age_s or 0.0)}" if oldest else "all at another site"
     parts = [format_count(len(states), "guest"), age, backup_upkeep.format_done("verified", places[0].verified_age_s)]
     parts += [backup_upkeep.format_done("copied", place.copied_age_s) for place in places[1:]]
     yield ProtectionPoint(name="backup", level=WELL, said=", ".join(parts), summary=", ".join(parts[:2]))

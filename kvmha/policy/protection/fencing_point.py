@@ -9,6 +9,7 @@ from kvmha.policy import (
     stopped_resources,
 )
 from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
+from kvmha.policy.formats import format_age
 from kvmha.policy.level_proofs import FAILED, POWER_CYCLE, PROVEN, REAL_FENCING, UNFINISHED, LevelProof
 from kvmha.policy.protection.records import (
     BAD,
@@ -16,9 +17,9 @@ from kvmha.policy.protection.records import (
     WELL,
     ProtectionPoint,
 )
+from kvmha.policy.units import DAY_S
 from kvmha.remedy import advise, join
 
-DAY_S = 86_400.0
 STALE_PROOF_S = 90 * DAY_S
 """A fencing that worked longer ago than this proves little: firmware, cables and passwords have changed since."""
 
@@ -86,7 +87,7 @@ def _judge_levels(snapshot: ClusterSnapshot, levels: list[LevelProof], now: floa
         return point
     age_s = now - oldest.at
     by_level = f" by level {oldest.level}" if has_levels else ""
-    age = fencing_proof.format_age(age_s)
+    age = format_age(age_s)
     point = point.replace(said=f"{point.said}; {oldest.target} was last fenced{by_level} {age}")
     if age_s < STALE_PROOF_S:
         return point

@@ -6,6 +6,7 @@ import functools
 
 from kvmha import COPY_MARK, DRBD_MAJOR
 from kvmha.host import SIGKILL
+from kvmha.policy.formats import format_first
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -20,8 +21,7 @@ NAMED_OPENERS = 3
 def describe_openers(agent: Agent, replica: Replica) -> str:
     """Return a phrase that names what holds the devices open; empty if nothing is found."""
     openers = [opener for minor in replica.minors for opener in find_openers(agent.host, minor)]
-    more = f" and {len(openers) - NAMED_OPENERS} more" if len(openers) > NAMED_OPENERS else ""
-    return f"held open by {', '.join(openers[:NAMED_OPENERS])}{more}" if openers else ""
+    return f"held open by {format_first(openers, NAMED_OPENERS)}" if openers else ""
 
 
 def end_copies(agent: Agent, replica: Replica) -> None:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-import time
 
+from kvmha import dates
 from kvmha.firmware import paths
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
@@ -45,7 +45,7 @@ def put_in_place(agent: VirtualDomain, definition: Definition) -> None:
     except FirmwareError as error:
         raise OcfError(codes.ERR_GENERIC, str(error)) from None
     if older:
-        at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(older))
+        at = dates.format_local(older)
         text = f"{guest.name}: starts with its {firmware.what} of {at}: no node that answers has the newer copy"
         agent.report.log(text, warning=True)
         from kvmha import alert

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.policy.booleans import is_true
 from kvmha.policy.disk_places import ClusterMounts
 
 TYPE_CHECKING = False
@@ -24,8 +25,6 @@ KNOWN = (
 )
 """Agents that mount nothing, or say where. Any other may bring any disk of the guests that are tied to it."""
 
-TRUE = ("true", "on", "yes", "y", "1")
-
 
 def read(configuration: Any) -> ClusterMounts:
     """Return what the resources of a <configuration> mount."""
@@ -37,7 +36,7 @@ def read(configuration: Any) -> ClusterMounts:
     }
     mounts = [each for each in primitives if each.get("type") == "Filesystem"]
     cloned = {each.get("id") for each in configuration.iterfind("resources/clone//primitive")}
-    stateless = (each for each in primitives if _read_param(each, "stateless").lower() in TRUE)
+    stateless = (each for each in primitives if is_true(_read_param(each, "stateless")))
     return ClusterMounts(
         folders=tuple(filter(None, (_read_param(each, "directory") for each in mounts))),
         tied=_find_tied(configuration, unknown),

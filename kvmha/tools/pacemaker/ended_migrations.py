@@ -9,9 +9,9 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING
 
+from kvmha.policy.booleans import is_true
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import history_marks, node_status, simulated_events, stale_history
-from kvmha.tools.pacemaker.cib.values import is_true
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
 if TYPE_CHECKING:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from kvmha.policy.booleans import is_true
 from kvmha.policy.peer_data import is_same_node
 from kvmha.record import Record
 
@@ -23,7 +24,6 @@ ALREADY_EXISTS = (17, 76, 108)
 STOPPED_OPERATIONS = (("stop", "0"), ("monitor", "7"), ("monitor", "5"))
 """Last actions, with their exit codes, after which a resource is not on a node."""
 
-TRUE = ("true", "on", "yes", "y", "1")
 """What Pacemaker takes for true, in any case (Pacemaker Explained, "Boolean")."""
 
 
@@ -235,9 +235,7 @@ def _promoted_resources(root: Element, resource: str) -> Iterator[PromotedResour
             name = primitive.get("id", "")
             yield PromotedResource(name=name, primitive=name, params=params)
     for clone in [*root.iter("clone"), *root.iter("master")]:
-        is_promotable = (
-            clone.tag == "master" or _option_values(clone, "meta_attributes").get("promotable", "").lower() in TRUE
-        )
+        is_promotable = clone.tag == "master" or is_true(_option_values(clone, "meta_attributes").get("promotable", ""))
         if is_promotable:
             for primitive in clone.iter("primitive"):
                 params = _option_values(primitive, "instance_attributes")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.host import CommandError
+from kvmha.policy.formats import format_first
 from kvmha.tools.restic.answers import parse_message
 
 PROGRAM = "restic"
@@ -40,8 +41,8 @@ class NotRemovedError(ResticError):
     """Snapshots are still there after their removal."""
 
     def __init__(self, left: tuple[str, ...], reason: str) -> None:
-        more = f" and {len(left) - 1} more" if len(left) > 1 else ""
-        super().__init__(f"snapshot {left[0]}{more}: not removed ({reason or 'the server may be append-only'})")
+        snapshots = format_first(left, 1)
+        super().__init__(f"snapshot {snapshots}: not removed ({reason or 'the server may be append-only'})")
         self.left = left
 
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from kvmha.policy import backup_upkeep
-from kvmha.policy.backup_plan import DAY_S, BackupSettings, ClusterBackups
+from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import RUNNING, UPKEEP, BackupRecord, UpkeepRecord, format_record, parse_upkeep
 from kvmha.policy.backup_upkeep import COPY, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.units import DAY_S
 
 NOW = 1_800_000_000.0
 """08:00 UTC."""

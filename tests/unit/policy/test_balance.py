@@ -8,7 +8,6 @@ from collections import Counter
 import pytest
 
 from kvmha.policy.balance import (
-    DAY_S,
     HOME,
     PROCESSORS,
     WEEK_S,
@@ -19,6 +18,7 @@ from kvmha.policy.balance import (
     plan_home_moves,
     rank_relief_moves,
 )
+from kvmha.policy.units import DAY_S
 
 NOW = 100 * DAY_S
 WEB = RunningGuest(name="web", node="n1")

@@ -6,8 +6,9 @@ import math
 
 import pytest
 
-from kvmha.policy.pool_growth import DAY_S, HOUR_S, KEPT_POINTS, add_point, predict_full
+from kvmha.policy.pool_growth import KEPT_POINTS, add_point, predict_full
 from kvmha.policy.pools import PoolUse
+from kvmha.policy.units import DAY_S, HOUR_S
 
 START = 1_800_000_000
 

@@ -6,8 +6,8 @@ import pytest
 
 from kvmha.policy import replica_comparison
 from kvmha.policy.pools import PoolDisk
-from kvmha.policy.replica_comparison import DAY_S, HARMLESS_KIB, ReplicaComparison
-from kvmha.policy.units import MIB, TIB
+from kvmha.policy.replica_comparison import HARMLESS_KIB, ReplicaComparison
+from kvmha.policy.units import DAY_S, MIB, TIB
 
 NODES = ("n1", "n2")
 NOW = 1000 * DAY_S

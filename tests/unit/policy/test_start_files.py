@@ -8,6 +8,7 @@ import pytest
 
 from kvmha.policy import start_files
 from kvmha.policy.start_files import format_report, parse_node_reports, parse_report, renew_report
+from kvmha.policy.units import HOUR_S
 
 NOW = 1_800_000_000.0
 MISSING = {"web1": (), "cloud": ("/iso/seed.iso",)}
@@ -77,4 +78,4 @@ def test_a_report_is_written_only_if_it_changed_or_is_old():
     assert renew_report(text, MISSING, now=NOW - 3600)
     assert renew_report("of another version", MISSING, now=NOW) == text
     assert renew_report("", {}, now=NOW) == ""
-    assert start_files.RENEW_S + 2 * start_files.HOUR_S < start_files.FRESH_S
+    assert start_files.RENEW_S + 2 * HOUR_S < start_files.FRESH_S

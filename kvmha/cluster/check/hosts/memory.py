@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.hosts.host_rule import hosts_with
 from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule
+from kvmha.policy.units import KIB_PER_GIB, KIB_PER_MIB
 from kvmha.remedy import SHELL, advise_step
 
 if TYPE_CHECKING:
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
 
 AREA = "memory"
 
-KIB_PER_MIB = 1024
-KIB_PER_GIB = 1024 * 1024
 
 LEAST_SWAPPED_KIB = 16 * KIB_PER_MIB
 """A guest has some pages that nobody ever reads again, and they do no harm in swap."""

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule
+from kvmha.policy.formats import format_count
 from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS
 from kvmha.remedy import advise_step
 
@@ -35,7 +36,7 @@ def _check_one_path(facts: Facts) -> Iterator[RuleResult]:
                 subject=guest,
                 message=f"on {node} the next failure of a cable, a switch or a controller cuts the guest off from its "
                 "storage",
-                chain=f"{layer.name}: {layer.live_paths} live path{'' if layer.live_paths == 1 else 's'}",
+                chain=f"{layer.name}: {format_count(layer.live_paths, 'live path')}",
                 by_hand=(advise_step(f"multipath -ll {layer.name}", "shows the paths that failed", node=node),),
             )
 

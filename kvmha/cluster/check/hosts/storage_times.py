@@ -13,6 +13,7 @@ from kvmha.cluster.check.remedies import set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown
 from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.policy import guest_state, timing
+from kvmha.policy.formats import format_count
 from kvmha.policy.host_facts import DRBD, FC, ISCSI, MULTIPATH, NFS, NVME, RBD, storage_wait
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.error_policy import STOP
@@ -113,7 +114,7 @@ def _longer_stop(facts: Facts, guest: GuestFacts, wait_s: float) -> tuple[str, .
 def _guests_there(host: HostFacts, disk: GuestDisk) -> str:
     """Return how many guests go down with a node beside that of a disk, as if this one ran there."""
     others = len(set(host.running or ()) - {disk.domain})
-    return f" with {others} other guest{'' if others == 1 else 's'}" if others else ""
+    return f" with {format_count(others, 'other guest')}" if others else ""
 
 
 def _fencing(facts: Facts, node: str) -> str:

@@ -17,6 +17,7 @@ from lxml import etree
 from kvmha import running_command
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
+from kvmha.policy.booleans import is_true
 from kvmha.remedy import about
 from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status, stale_history, stay_constraint
 from kvmha.tools.pacemaker.cib.reader import Reader
@@ -40,7 +41,6 @@ from kvmha.tools.pacemaker.cib.records import (
     Ticket,
     Unread,
 )
-from kvmha.tools.pacemaker.cib.values import is_true
 from kvmha.tools.pacemaker.times import operation_timeout_ms, parse_interval_ms, parse_timeout_ms
 
 TYPE_CHECKING = False

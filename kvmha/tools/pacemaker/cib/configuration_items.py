@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
+from kvmha.policy.booleans import is_true
 from kvmha.policy.cluster_snapshot import INFINITY
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.placement import node_attributes
@@ -17,7 +18,6 @@ from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import records as cib
 from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, LEAVING, SNAPSHOT
-from kvmha.tools.pacemaker.cib.values import is_true
 from kvmha.tools.pacemaker.times import parse_interval_ms, parse_timeout_ms
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from functools import cached_property
 
+from kvmha.policy.booleans import is_true
 from kvmha.record import Record
-from kvmha.tools.pacemaker.cib.values import is_true
 from kvmha.tools.pacemaker.times import parse_interval_ms
 
 TYPE_CHECKING = False

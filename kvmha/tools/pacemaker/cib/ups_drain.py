@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.policy.booleans import is_true
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import editor
-from kvmha.tools.pacemaker.cib.values import is_true
 
 if TYPE_CHECKING:
     from collections.abc import Collection

@@ -1,4 +1,4 @@
-"""Values in the CIB: booleans and roles, as Pacemaker reads them."""
+"""Values in the CIB: roles, as Pacemaker reads them."""
 
 from __future__ import annotations
 
@@ -13,13 +13,3 @@ ROLES: dict[str, ResourceRole] = {"Master": "Promoted", "Slave": "Unpromoted"}
 def current_role_name(word: str) -> ResourceRole:
     """Return a role's name as Pacemaker 2.1 and later write it. Any other word is kept."""
     return ROLES.get(word, word)  # type: ignore[arg-type]
-
-
-TRUE = ("true", "on", "yes", "y", "1")
-FALSE = ("false", "off", "no", "n", "0")
-
-
-def is_true(word: str, default: bool = False) -> bool:
-    """Tell whether Pacemaker takes a word for true; for one that is not a boolean it takes the default."""
-    word = word.lower()
-    return word in TRUE or (default and word not in FALSE)

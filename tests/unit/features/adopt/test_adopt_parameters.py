@@ -132,6 +132,8 @@ def test_two_sides_that_are_promoted_at_all_times_are_said(word):
     [
         pytest.param({**PROMOTABLE, "notify": "true"}, {}, None, id="as-it-was"),
         pytest.param(PROMOTABLE, {"ignore_missing_notifications": "true"}, None, id="told-to-do-without"),
+        pytest.param({"promotable": "y", "notify": "y"}, {}, None, id="as-pacemaker-reads-it"),
+        pytest.param(PROMOTABLE, {"ignore_missing_notifications": "Yes"}, "notify=true is missing", id="as-the-shell"),
         pytest.param(PROMOTABLE, {}, "notify=true is missing", id="nobody-is-notified"),
         pytest.param({"notify": "true"}, {}, "not in a promotable clone", id="plain-clone"),
         pytest.param(None, {"ignore_missing_notifications": "true"}, "not in a promotable clone", id="no-clone"),

@@ -39,7 +39,7 @@ def dry_run(monkeypatch, first, second, *, is_in_use=False):
 
 def test_a_dry_run_names_the_device_and_the_sizes(monkeypatch):
     assert dry_run(monkeypatch, NEW, SMALL) == [
-        "would make the thin pool vg0/pool on n1, from all of /dev/disk/by-id/a (/dev/sdb): 27939.7 GiB, "
+        "would make the thin pool vg0/pool on n1, from all of /dev/disk/by-id/a (/dev/sdb): 27.3 TiB, "
         "chunks of 256 KiB, 13.6 GiB of metadata"
     ]
 

@@ -13,10 +13,10 @@ from kvmha.errors import UserError
 from kvmha.features.backup import backup_job, maintenance, node_work, schedule
 from kvmha.features.backup.schedule import BackupOutcome, InterruptedBackup, RunOrder
 from kvmha.host import CommandError
-from kvmha.policy.backup_plan import DAY_S
 from kvmha.policy.backup_records import ANSWERS, BackupRecord, ProofRecord
 from kvmha.policy.backup_upkeep import PRUNE_S
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.units import DAY_S
 from kvmha.tools.libvirt import LibvirtUnreachable
 from tests.unit.fixed_cib import (
     WritableCib,

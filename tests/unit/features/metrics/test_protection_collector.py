@@ -20,9 +20,10 @@ from kvmha.features.metrics.samples import Samples
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import BackupRecord, ProofRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.policy.fencing_proof import DAY_S, ON, FencePath, FenceTrial
+from kvmha.policy.fencing_proof import ON, FencePath, FenceTrial
 from kvmha.policy.protection import judge_protection
 from kvmha.policy.recovery_objectives import MeasuredRecovery
+from kvmha.policy.units import DAY_S
 from tests.fakes import FakeHost
 
 NOW = 100 * DAY_S
