@@ -22,7 +22,7 @@ fi
 tr '\n<' ' \n' << CIB | sed -nE '
     /^node /{ / type="remote"/! s/.* uname="([^"]*)".*/member \1/p; }
     /^(primitive|template) /{ / provider="kvmha"/{ / type="DRBDPrimary"/ s/.* id="([^"]*)".*/primary \1/p; }; }'
-$cib
+$cib<
 CIB
 echo answers
 END
