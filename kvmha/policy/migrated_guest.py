@@ -24,9 +24,6 @@ RESULTS: tuple[CheckResult, ...] = (WELL, CHANGED, UNREACHABLE)
 CLOCK_STEP_S = 1.0
 """Seconds by which a guest's clock may be off after a migration: it stands still for less than that."""
 
-PROBE_FOLDER = "/etc/kvmha/probes"
-"""The commands that ask guests' services over the network, from any node. Earlier releases rendered them."""
-
 
 class GuestView(Record):
     """What answers a node that asks a guest."""

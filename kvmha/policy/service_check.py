@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import zlib
 
-from kvmha.policy.migrated_guest import PROBE_FOLDER
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -34,13 +32,8 @@ ANSWERED_PROPERTY = "kvmha-answered-"
 
 
 def select_probes(address: str, scripts: str) -> tuple[str, ...]:
-    """Return what is asked, from the parameters service_probe and monitor_scripts.
-
-    A script that an earlier release has rendered asks an address too, and perhaps an old one.
-    """
-    if not address:
-        return tuple(scripts.split())
-    return (address, *(script for script in scripts.split() if not script.startswith(f"{PROBE_FOLDER}/")))
+    """Return what is asked, from the parameters service_probe and monitor_scripts."""
+    return (address, *scripts.split()) if address else tuple(scripts.split())
 
 
 def digest_probes(uuid: str, probes: Iterable[str]) -> str:

@@ -297,7 +297,7 @@ def _delay_setting(snapshot: ClusterSnapshot, choice: SurvivorChoice, now: Mappi
         return now[choice.device]
     delays: dict[str, float] = {choice.node: choice.delay_s}
     if kept is not None and f"{choice.node}:{choice.delay_s:g}s" in now[choice.device].split(";"):
-        # It is written, but pcmk_delay_max cuts it, which 0.3.0 left in force. Another value renews the block.
+        # It is written, but pcmk_delay_max cuts it, as the block lacks its own. Another value renews the block.
         delays[choice.node] += 1
     for device in _fence_devices(without_survivor_delays(snapshot), choice.rival):
         if device.name == choice.device:

@@ -11,7 +11,7 @@ from kvmha.actions.guest_config.resource_change import ResourceChange
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import difference, editor, guest_order, merge, shutdown_hold
+from kvmha.tools.pacemaker.cib import shutdown_hold
 
 HOST = Host()
 
@@ -64,24 +64,6 @@ def test_the_guests_stop_in_the_reverse_order(simulate):
     actions, _, graph = simulate(held.text)
     (stop,) = (each for each in graph.split("<synapse ") if '"db1_stop_0"' in each.partition("<inputs")[0])
     assert (actions, "web1_stop_0" in stop) == (["web1 stop", "db1 stop"], True)
-
-
-def test_the_order_of_an_earlier_version_is_replaced_without_a_restart(simulate):
-    """Also one of guest set, which leaves no digest of what it has written."""
-    wanted = cib.load(configure(DESCRIPTION))
-
-    def write_earlier(root):
-        editor.remove(editor.require_element(root, "web1-stops-before-db1"))
-        order = editor.require_element(root, "web1-after-db1")
-        order.set("first-action", "start")
-        del order.attrib["symmetrical"]
-
-    earlier = cib.load(simulate(wanted.edited(write_earlier).text, *UP)[1])
-    changes = difference.compare(wanted.records, earlier.records).to_do()
-    assert {each.item.id for each in changes} == {"web1-after-db1", "web1-stops-before-db1"}
-    later = earlier.edited(lambda root: merge.merge_differences(root, wanted.copy_tree(), changes))
-    assert guest_order.read_after(earlier.records) == guest_order.read_after(later.records)
-    assert simulate(later.text)[0] == []
 
 
 def test_a_guest_is_touched_neither_by_the_field_nor_by_the_other_s_failure_and_migrates_live(simulate):

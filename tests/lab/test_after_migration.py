@@ -11,16 +11,6 @@ from tests.lab.story_lab import note_time
 
 pytestmark = pytest.mark.slow
 
-PROBE = f"/etc/kvmha/probes/{GUEST}"
-ASK = """\
-#!/usr/bin/python3 -IS
-import socket, sys
-try:
-    socket.create_connection(("{address}", 7000), 2).close()
-except OSError as error:
-    sys.exit(f"{address}:7000: {{error}}")
-"""
-
 DROP = """\
 table bridge drops {{
   chain in {{ type filter hook prerouting priority -300; iifname "{port}" ether saddr {mac} drop; }}
@@ -33,16 +23,13 @@ TOLD_WITHIN_S = 10.0
 @pytest.fixture
 def asked(cluster):
     """A guest whose service is checked, as cluster.yaml has it."""
-    for node in cluster.nodes:
-        text = ASK.format(address=cluster.plan.guest(GUEST).address)
-        script = 'mkdir -p /etc/kvmha/probes && cat > "$1" && chmod 755 "$1"'
-        cluster.run(node, "sh", "-c", script, "sh", PROBE, given=text)
+    probe = f"tcp://{cluster.plan.guest(GUEST).address}:7000"
     change = ("crm_resource", "--resource", GUEST)
-    cluster.run(NODE, *change, "--set-parameter", "monitor_scripts", "--parameter-value", PROBE)
+    cluster.run(NODE, *change, "--set-parameter", "service_probe", "--parameter-value", probe)
     cluster.settled(NODE)
     cluster.wait("the guest answers", lambda: cluster.boot_id(GUEST))
     yield cluster
-    cluster.run(NODE, *change, "--delete-parameter", "monitor_scripts")
+    cluster.run(NODE, *change, "--delete-parameter", "service_probe")
     cluster.settled(NODE)
 
 

@@ -35,6 +35,7 @@ from kvmha.features.reconcile import (
     full_pools,
     history,
     networks,
+    old_forms,
     replicas,
     thin_pool_repairs,
 )
@@ -158,6 +159,7 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
         functools.partial(dead_moves.remove_dead_moves, context, repairs.saying("left constraint")),
         functools.partial(dead_shutdowns.call_off_dead_shutdowns, context, repairs.saying("left shutdown")),
         functools.partial(closed_disks.untie_closed_disks, context, repairs.saying("closed disk")),
+        functools.partial(old_forms.migrate_old_forms, context, repairs.saying("old form")),
         functools.partial(blocked_guests.resume_blocked_guests, context, repairs.saying("I/O error")),
         functools.partial(free_guests, context, facts, retries, say),
         functools.partial(end_stays, context, facts, retries),

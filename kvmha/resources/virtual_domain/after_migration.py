@@ -72,17 +72,16 @@ class MigrationCheck(Record):
     agent_pid: int
     """The process that migrates the guest."""
     probes: tuple[str, ...] = ()
-    """The address of its service, or commands that ask that over the network."""
+    """The addresses of its service."""
 
 
 def start(agent: VirtualDomain, guest: GuestIdentity, target: str, target_uri: str) -> None:
     """Start the check of a migration that is about to begin. Never raises, as nothing depends on it."""
     if not agent.host.exists(PROGRAM):
         return
-    # Other scripts may look at what only the guest's own node has.
-    folder = f"{migrated_guest.PROBE_FOLDER}/"
+    # Scripts may look at what only the guest's own node has.
     every = select_probes(agent.param("service_probe"), agent.param("monitor_scripts"))
-    probes = [probe for probe in every if is_address(probe) or probe.startswith(folder)]
+    probes = [probe for probe in every if is_address(probe)]
     resource = agent.env.instance
     settings = (*SETTINGS, f"RuntimeMaxSec={agent.time_left() + LEAST_S + CHECK_S + ALERT_LIMIT:.0f}")
     own_words = (

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.host import CommandError, CommandTimeout
 from kvmha.policy.migrated_guest import GuestView, NetworkView
-from kvmha.policy.service_check import is_address
 from kvmha.policy.vlan_bridges import OWN_LINK
 from kvmha.record import Record
 from kvmha.tools.network import link_frames, neighbour, rtnetlink, service_probe
@@ -95,20 +93,7 @@ def observe_here(host: Host, cards: tuple[GuestCard, ...], probes: tuple[str, ..
 
 def query_services(host: Host, probes: tuple[str, ...], timeout: float = PROBE_LIMIT) -> dict[str, str]:
     """Return for each probe why the service does not answer; empty if it does."""
-
-    def query(probe: str) -> str:
-        if is_address(probe):
-            return service_probe.find_error(host, probe, timeout)
-        try:
-            done = host.run(probe, timeout=timeout, ok=None)
-        except CommandTimeout:
-            return f"no answer within {timeout:.1f} s"
-        except CommandError as error:
-            return str(error)
-        lines = (done.out + done.err).split("\n")
-        return "" if done.rc == 0 else next(filter(None, map(str.strip, lines)), f"{probe}: exit code {done.rc}")
-
-    return {probe: query(probe) for probe in probes}
+    return {probe: service_probe.find_error(host, probe, timeout) for probe in probes}
 
 
 def _find_addresses(host: Host, captures: Sequence[tuple[str, FrameCapture]]) -> dict[str, str]:

@@ -34,7 +34,7 @@ from kvmha.tools.pacemaker.cib import (
     Rule,
     Ticket,
 )
-from kvmha.tools.pacemaker.cib.guest_order import order_id
+from kvmha.tools.pacemaker.cib.guest_order import order_id, stop_order_id
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -405,7 +405,7 @@ def _after_constraints(guest: str, other: str) -> tuple[Order, Order]:
     order = Order(id="", first_action="stop", kind="Optional", symmetrical="false")
     return (
         order.replace(id=order_id(guest, other), first=other, then=guest, then_action="start"),
-        order.replace(id=f"{guest}-stops-before-{other}", first=guest, then=other, then_action="stop"),
+        order.replace(id=stop_order_id(guest, other), first=guest, then=other, then_action="stop"),
     )
 
 

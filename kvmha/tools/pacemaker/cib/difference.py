@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
-from kvmha.tools.pacemaker.cib import applied_digests, definition_changes, guest_order
+from kvmha.tools.pacemaker.cib import applied_digests, definition_changes
 from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, LEVEL, TAG, is_same_value, items
 
 if TYPE_CHECKING:
@@ -166,7 +166,7 @@ def _compare_existing(
         if wanted == live:
             continue
         change = FieldChange(field=name, live=live, wanted=wanted)
-        if is_overwritten or _is_as_applied(before, name, live) or _is_earlier_after(live_item):
+        if is_overwritten or _is_as_applied(before, name, live):
             fields.append(change)
         else:
             kept.append(change)
@@ -177,14 +177,6 @@ def _compare_existing(
     kept += [change for change in fields if replaced_unit(item, live_item, change.field) in held]
     fields = [change for change in fields if change not in kept]
     return Difference(act=CHANGE, item=item, live_id=live_item.id, fields=tuple(fields), kept=tuple(kept))
-
-
-def _is_earlier_after(item: Item) -> bool:
-    """Tell whether an item is the field ``after`` as earlier versions wrote it; their ``guest set`` left no digest."""
-    first = item.fields.get("first", "")
-    then = item.fields.get("then", "")
-    fields = {"first": first, "then": then, "first-action": "start", "then-action": "start", "kind": "Optional"}
-    return item.id == guest_order.order_id(then, first) and item.fields == fields
 
 
 def replaced_unit(item: Item, live_item: Item, field: str) -> str:

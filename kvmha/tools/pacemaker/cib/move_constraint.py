@@ -1,7 +1,6 @@
 """The constraints by which a resource is moved or restarted, and the failures of a move in the cluster's history.
 
-Each has one rule: Pacemaker 3.0 takes no more in an rsc_location. Older versions of kvmha wrote two into one, and may
-have left that behind: it is read and removed all the same.
+Each has one rule: Pacemaker 3.0 takes no more in an rsc_location.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ def read_end(root: Element) -> float:
 
 
 def read_beginning(root: Element) -> float | None:
-    """Return when the hold was written, in seconds since 1970; None if an earlier version wrote it."""
+    """Return when the hold was written, in seconds since 1970; None if no id of its rules tells."""
     times = (rule.get("id", "").rpartition(SINCE)[2] for ban in _list_bans(root) for rule in ban.iterchildren("rule"))
     return min((float(time) for time in times if time.isdecimal()), default=None)
 

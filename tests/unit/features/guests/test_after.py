@@ -97,21 +97,6 @@ def test_nothing_is_left_of_it_in_a_cluster_without_a_description(guest_cluster,
     assert ("-after" in left, "-stops-before" in left) == (False, False)
 
 
-def test_the_order_of_an_earlier_version_goes_when_the_field_is_set_anew(guest_cluster):
-    put(guest_cluster, "add", "/root/web1.xml")
-    put(guest_cluster, "set", "web1", "after=db1")
-    written = guest_cluster.configuration.orders
-    constraints = guest_cluster.root.find("configuration/constraints")
-    constraints.remove(constraints.find("*[@id='web1-stops-before-db1']"))
-    order = constraints.find("*[@id='web1-after-db1']")
-    order.set("first-action", "start")
-    del order.attrib["symmetrical"]
-    assert guest_cluster.configuration.orders != written
-    for field in ("after=", "after=db1"):
-        put(guest_cluster, "set", "web1", field)
-    assert guest_cluster.configuration.orders == written
-
-
 def predict(**changes):
     """Return web1 of three guests on n1 that run 10 s after its loss, and boot for 5, 30 and 20 s."""
     boots = {"web1": 5.0, "db1": 30.0, "router": 20.0}

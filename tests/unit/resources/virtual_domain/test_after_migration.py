@@ -18,7 +18,7 @@ from tests.unit.resources.virtual_domain.test_migrate_to import N2, Peer, call
 
 MAC = "52:54:00:00:00:07"
 ADDRESS = "192.0.2.7"
-PROBE = "/etc/kvmha/probes/web1"
+PROBE = "tcp://192.0.2.7:80"
 AGENT = 900
 
 
@@ -182,11 +182,11 @@ def test_migrate_to_starts_it_as_a_service_of_its_own_and_does_not_wait(host, li
     libvirt.run_guest()
     started = []
     monkeypatch.setattr(host, "start", lambda *argv, log: started.append(argv))
-    assert call(host, "migrate_to", monitor_scripts=f"/usr/local/bin/own {PROBE}") == 0
+    assert call(host, "migrate_to", service_probe=PROBE, monitor_scripts="/usr/local/bin/own") == 0
     (argv,) = started
     assert argv[0] == "systemd-run"
     assert "--property=Nice=10" in argv
     words = argv[argv.index(PROGRAM) + 1 :]
     assert words[:7] == ("web1", "web1", UUID, "n1", "n2", "qemu:///system", N2)
-    # The other script may look at what only the guest's node has.
+    # The script may look at what only the guest's node has.
     assert (words[8:], state_file.read(host, after_migration.PROBES_FILE, "web1")) == ((), {"probes": PROBE})

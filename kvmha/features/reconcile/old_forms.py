@@ -1,0 +1,139 @@
+"""The one migration of the configuration: what releases up to 0.2.0 wrote gets today's form.
+
+No other module knows these forms. The cluster runs with them as it always has, so this may wait for a quiet moment, or
+for the end of a maintenance. It is no change by hand, and restarts nothing.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+import re
+import zlib
+from collections.abc import Callable
+
+from kvmha.actions.guest_config.guest_store import read_description
+from kvmha.features.migration.context import MigrationContext
+from kvmha.host import Host
+from kvmha.tools.pacemaker import cib, consent
+from kvmha.tools.pacemaker.cib import Element, Order, applied_digests, editor, guest_order
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
+
+PROBE_FOLDER = "/etc/kvmha/probes/"
+
+RENDERED_PROBE = re.compile(
+    r'#!/usr/bin/python3 -IS\n""".*?"""\s+import socket\s+import sys\s+'
+    r'HOST, PORT, PATH = (?P<host>"[^"]*"), (?P<port>\d+), (?:(?P<path>"[^"]*")|None)\s+'
+    r"try:\s+with socket.create_connection\(\(HOST, PORT\), timeout=\d+\) as connection:\n(?P<rest>.*)",
+    re.DOTALL,
+)
+RENDERED_REST_CRC = 0x378D3E52
+"""Of the rest of such a script, unless somebody has changed it."""
+
+PROBE_FIELDS = ("params.monitor_scripts", "params.service_probe")
+
+Edit = Callable[[Element], None]
+
+
+def migrate_old_forms(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Rewrite those of managed guests; tell whether nothing had to wait. Raises CommandError, UserError."""
+    edits = {**_plan_orders(context), **_plan_probes(context)}
+    if not edits:
+        return True
+
+    def edit_all(root: Element) -> None:
+        for edit in edits.values():
+            edit(root)
+
+    # Pacemaker restarts a guest for a new parameter if it lacks the word of its agent that a reload will do.
+    if not is_quiet(context.host, context.document.edited(edit_all)):
+        return False
+    done: list[str] = []
+
+    def edit_if_unchanged(root: Element) -> None:
+        # The change of the configuration starts the next run.
+        done[:] = edits if root.get("epoch") == context.document.root.get("epoch") else ()
+        if done:
+            edit_all(root)
+
+    if not apply_when_quiet(context.host, edit_if_unchanged):
+        return False
+    for line in done:
+        say(line)
+    return True
+
+
+def _may_act(context: MigrationContext, *guests: str) -> bool:
+    return all(consent.may_act(context.document, context.status, guest) for guest in guests)
+
+
+def _plan_orders(context: MigrationContext) -> dict[str, Edit]:
+    """Return the edits for the field ``after`` as one order of starts, with which a guest waited without a limit."""
+    orders = (each for each in context.cib.orders if _is_order_of_starts(each))
+    return {
+        f"{order.then}: its order after {order.first} has today's form": functools.partial(_split_order, order)
+        for order in orders
+        if _may_act(context, order.first, order.then)
+    }
+
+
+def _is_order_of_starts(order: Order) -> bool:
+    name = guest_order.order_id(order.then, order.first)
+    old = Order(id=name, first=order.first, then=order.then, first_action="start", then_action="start", kind="Optional")
+    return order == old
+
+
+def _split_order(old: Order, root: Element) -> None:
+    before = cib.read_records(root)
+    starts = editor.require_element(root, old.id)
+    starts.attrib.update({"first-action": "stop", "symmetrical": "false"})
+    name = guest_order.stop_order_id(old.then, old.first)
+    if editor.find_element(root, name) is None:
+        stops = {**editor.read_attributes(starts), "id": name, "first": old.then, "then": old.first}
+        starts.addnext(root.makeelement("rsc_order", {**stops, "then-action": "stop"}))
+    # An order of kvmha guest set has no digest.
+    if old.id in applied_digests.read(before):
+        applied_digests.follow(root, before, (old.id, name))
+
+
+def _plan_probes(context: MigrationContext) -> dict[str, Edit]:
+    """Return the edits for ``service.probe`` as a script that was rendered for each node. The files stay."""
+    edits: dict[str, Edit] = {}
+    for guest in context.cib.primitives():
+        scripts = guest.params.get("monitor_scripts", "").split()
+        path = next((script for script in scripts if script.startswith(PROBE_FOLDER)), "")
+        if not path or not _may_act(context, guest.id) or _is_described(context, guest.id, path):
+            continue
+        # A later address counts more than the one in the script.
+        if address := guest.params.get("service_probe") or _read_address(context.host, path):
+            values = {"monitor_scripts": " ".join(each for each in scripts if each != path), "service_probe": address}
+            line = f"{guest.id}: the agent asks its service, in place of {path}"
+            edits[line] = functools.partial(_set_params, guest.id, values)
+    return edits
+
+
+def _is_described(context: MigrationContext, name: str, path: str) -> bool:
+    """Tell whether cluster.yaml itself names a script, so that the next apply would bring it back."""
+    described = read_description(context.host, context.document)[0]
+    return any(
+        path in (guest.service and guest.service.probe, *guest.options.get("monitor_scripts", "").split())
+        for guest in (described.guests if described else ())
+        if guest.name == name
+    )
+
+
+def _read_address(host: Host, path: str) -> str:
+    """Return the address that a script asks; nothing unless this node has it as it was rendered."""
+    match = RENDERED_PROBE.fullmatch(host.read(path)) if host.exists(path) else None
+    if match is None or zlib.crc32(match["rest"].strip().encode()) != RENDERED_REST_CRC:
+        return ""
+    name = json.loads(match["host"])
+    place = f"[{name}]:{match['port']}" if ":" in name else f"{name}:{match['port']}"
+    return f"http://{place}{json.loads(match['path'])}" if match["path"] else f"tcp://{place}"
+
+
+def _set_params(guest: str, values: dict[str, str], root: Element) -> None:
+    before = cib.read_records(root)
+    for name, value in values.items():
+        editor.set_value(root, editor.require_element(root, guest), "instance_attributes", name, value or None)
+    applied_digests.follow(root, before, (guest,), only=PROBE_FIELDS)

@@ -1,0 +1,1 @@
+"""What each release has stored, recorded in its own simulation; test_stored_formats.py opens it."""
