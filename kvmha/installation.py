@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.errors import UNCHANGED, UserError
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.libvirt import hook
@@ -243,7 +244,7 @@ def _check_foreign(links: Iterable[Path]) -> None:
     """Raise UserError, naming every path that is there and was not made by kvmha install-agents."""
     foreign = [link for link in links if os.path.lexists(link) and not _is_ours(link)]
     if foreign:
-        names = " and ".join(map(str, foreign))
+        names = format_list(map(str, foreign))
         remedy = "if a package has installed it, remove that package; if not, remove the file"
         raise UserError(about(names, f"not made by kvmha install-agents, so {UNCHANGED}"), remedy, says_unchanged=True)
 

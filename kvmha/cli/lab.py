@@ -12,6 +12,7 @@ from kvmha.cli.arguments import add_change_options
 from kvmha.cli.lab_progress import PhaseTimes, progress_printer
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.host import Host
+from kvmha.policy.formats import format_list
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -277,7 +278,7 @@ def _status_lines(status: dict[str, Any]) -> Iterator[str]:
     for server in status["servers"]:
         yield f"  {server['name']}  power {server['power']:<3}  {server['addresses'][0]}  outside of the cluster"
     for guest in status["guests"]:
-        where = f"runs on {' and '.join(guest['nodes'])}" if guest["nodes"] else "not running"
+        where = f"runs on {format_list(guest['nodes'])}" if guest["nodes"] else "not running"
         yield f"  {guest['name']}  {guest['address']}  {where}"
     yield f"  floating IP {status['floating_ip']}"
 

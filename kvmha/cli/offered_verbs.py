@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.policy.formats import format_list
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
@@ -73,7 +75,7 @@ def format_hint(parent: str, word: str, siblings: Collection[str], verbs: Verbs)
     meant = MEANT.get(f"{parent} {word}".strip()) or tuple(_find_elsewhere(parent, word, verbs))
     if not meant:
         meant = tuple(f"{parent} {close}".strip() for close in difflib.get_close_matches(word, siblings, 1, 0.8))
-    return f"did you mean {' or '.join(f'kvmha {words}' for words in meant)}?" if meant else ""
+    return f"did you mean {format_list((f'kvmha {words}' for words in meant), 'or')}?" if meant else ""
 
 
 def _find_elsewhere(parent: str, word: str, verbs: Verbs) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.policy.formats import format_list
 from kvmha.tools.domain import parse_identity, parse_nvram, parse_tree
 from kvmha.tools.linux import mountinfo
 
@@ -59,4 +60,4 @@ def find_local_paths(host: Host, xml: str) -> dict[str, str]:
 
 def describe(names: Iterable[str]) -> str:
     """Return what these files are, for a message."""
-    return " and ".join(dict.fromkeys("UEFI variables" if name == NVRAM else "TPM" for name in sorted(names)))
+    return format_list(dict.fromkeys("UEFI variables" if name == NVRAM else "TPM" for name in sorted(names)))

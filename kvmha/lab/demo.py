@@ -11,6 +11,7 @@ from kvmha.lab.lab import Lab
 from kvmha.lab.plan import LabError
 from kvmha.policy import failover_timeline as timeline
 from kvmha.policy.failover_timeline import Moment, Observations
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon
@@ -126,7 +127,7 @@ class Demo:
                     any(m.subject == name and m.phase == PHASES[timeline.ANSWERS] for m in moments) for name in lost
                 ),
                 ran_twice=tuple(
-                    f"{twice.copies[0].name} executed on {' and '.join(copy.node for copy in twice.copies)}"
+                    f"{twice.copies[0].name} executed on {format_list(copy.node for copy in twice.copies)}"
                     for twice in observer.process_watch.double_runs
                 ),
                 looks=observer.process_watch.samples,

@@ -10,6 +10,7 @@ import os
 from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -209,9 +210,9 @@ def make_plan(
     if nodes not in SIZES:
         raise LabError(f"--nodes: invalid number: {nodes} (expected 2 or 3)")
     if suite not in SUITES:
-        raise LabError(f"--suite: unknown release: {suite!r} (expected {' or '.join(SUITES)})")
+        raise LabError(f"--suite: unknown release: {suite!r} (expected {format_list(SUITES, 'or')})")
     if kernel not in KERNELS:
-        raise LabError(f"--kernel: unknown kind: {kernel!r} (expected {' or '.join(KERNELS)})")
+        raise LabError(f"--kernel: unknown kind: {kernel!r} (expected {format_list(KERNELS, 'or')})")
     if sbd not in SBD:
         raise LabError(f"--sbd: unknown kind: {sbd!r} (expected {DISK} or {DISKLESS})")
     if rack not in RACKS:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from kvmha.policy import fencing_levels, quorum
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.fencing_levels import WATCHDOG, takes_priority_delay
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -356,7 +357,7 @@ def why_not_fence(
     healthy = [member.name for member in members if member.is_usable and member.name not in names]
     if len(names) > 1 and 2 * len(names) > len(members):
         return (
-            f"{' and '.join(names)} have the same fault, {len(names)} of {len(members)} nodes: the "
+            f"{format_list(names)} have the same fault, {len(names)} of {len(members)} nodes: the "
             f"cause is shared, such as a switch or a storage (find it first; fencing {node} fixes "
             "nothing, and stops what runs there)"
         )

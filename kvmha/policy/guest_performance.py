@@ -7,6 +7,7 @@ what is small may be the guest's own doing.
 
 from __future__ import annotations
 
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 
 DELAY_WORSE_PERCENT = 20.0
@@ -97,5 +98,5 @@ def compare_performance(
         is_slower = after.latency_ms >= before.latency_ms * LATENCY_WORSE_FACTOR
         if is_slower and after.latency_ms - before.latency_ms >= LATENCY_FLOOR_MS:
             worse.append("its disks are slower")
-    verdict = f"performs worse, as {' and '.join(worse)}" if worse else "performs as before"
+    verdict = f"performs worse, as {format_list(worse)}" if worse else "performs as before"
     return PerformanceComparison(is_worse=bool(worse), said=f"it {verdict}: {', '.join(parts)}")

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from kvmha.policy import guest_state
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -140,7 +141,7 @@ def judge_run_state(guest: ClusterGuest, answers: LibvirtAnswers) -> tuple[RunSt
     """Return a guest's run state, and the reason for it if there is more to say."""
     nodes = find_copies(guest, answers)
     if len(nodes) > 1:
-        return TWICE, f"it runs on {' and '.join(nodes)}"
+        return TWICE, f"it runs on {format_list(nodes)}"
     if guest.nodes and guest.name in answers.disk_writers:
         return TWICE, answers.disk_writers[guest.name][0].said
     if guest.pending:

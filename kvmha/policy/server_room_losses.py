@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.policy import failover, placement, server_rooms
+from kvmha.policy.formats import format_list
 from kvmha.policy.protection import REDUCED, UNKNOWN, WELL, ProtectionPoint
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
@@ -47,7 +48,7 @@ def make_points(snapshot: ClusterSnapshot) -> tuple[ProtectionPoint, ...]:
     losses = judge_losses(snapshot)
     if not losses:
         return ()
-    survived = " or ".join(loss.server_room for loss in losses if loss.is_survived)
+    survived = format_list((loss.server_room for loss in losses if loss.is_survived), "or")
     good = f"all guests come back after the loss of server room {survived}" if survived else ""
     said = "; ".join(filter(None, (good, *(loss.said for loss in losses))))
     faults = [loss for loss in losses if not loss.is_survived and not loss.is_by_design]
@@ -57,7 +58,7 @@ def make_points(snapshot: ClusterSnapshot) -> tuple[ProtectionPoint, ...]:
     point = ProtectionPoint(name="server rooms", level=level, said=said)
     if faults:
         return (point.replace(remedy=faults[0].remedy),)
-    needed = " or ".join(loss.server_room for loss in losses if not loss.is_survived)
+    needed = format_list((loss.server_room for loss in losses if not loss.is_survived), "or")
     return (point.replace(summary=f"{survived} may be lost" + (f", but not {needed}" if needed else "")),)
 
 

@@ -14,6 +14,7 @@ from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandError
 from kvmha.policy import byte_ranges
 from kvmha.policy.disk_pieces import piece_sizes
+from kvmha.policy.formats import format_list
 from kvmha.remedy import about, advise
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.pacemaker import cib
@@ -42,7 +43,7 @@ def choose_backup(catalog: Catalog, guest: str, until: Sequence[float] = ()) -> 
         raise UserError(about(guest, "no backup in the repository"))
     first, last = (catalog.newest(guest, at) for at in (min(until, default=None), max(until, default=None)))
     if last is not None and first != last:
-        ids = " or ".join(backup.id for backup in (first, last) if backup is not None)
+        ids = format_list((backup.id for backup in (first, last) if backup is not None), "or")
         raise UserError(f"--at: the clocks change at that time (add an offset such as +02:00, or use --id: {ids})")
     if last is not None:
         return last

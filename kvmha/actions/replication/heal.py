@@ -16,6 +16,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import split_brain
+from kvmha.policy.formats import format_list
 from kvmha.policy.replica import CONNECTED, STANDALONE
 from kvmha.record import Record
 from kvmha.remedy import about
@@ -159,7 +160,7 @@ class Discard:
         command = shlex.join(self._peer_words())
         self.open_commands += [OpenCommand(node=node, command=command) for node in self.missing_nodes]
         if self.missing_nodes:
-            self._report(f"{request} on {' and '.join(self.missing_nodes)} as well: {command}")
+            self._report(f"{request} on {format_list(self.missing_nodes)} as well: {command}")
 
     # ------------------------------------------------------------- disconnect
 

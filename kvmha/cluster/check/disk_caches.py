@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
 from kvmha.cluster.facts.records import KEPT, definition_path
+from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.disk_elements import LOSES_WRITES
 
@@ -33,7 +34,7 @@ def _check_unsafe_cache(facts: Facts) -> Iterator[RuleResult]:
             yield Problem(
                 subject=guest.id,
                 message=LOSES_WRITES,
-                chain=f"<driver> of {' and '.join(targets)}" if targets else "it runs with an older definition",
+                chain=f"<driver> of {format_list(targets)}" if targets else "it runs with an older definition",
                 by_hand=(*changes, advise_step(f"kvmha guest restart {guest.id}", "flushes are ignored until then")),
             )
 

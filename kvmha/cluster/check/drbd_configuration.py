@@ -8,6 +8,7 @@ from kvmha.cluster.check.remedies import SETUP
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
+from kvmha.policy.formats import format_list
 from kvmha.policy.peer_data import is_same_node
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.drbd import drbd_conf
@@ -164,7 +165,7 @@ def _check_drbd_handlers(facts: Facts) -> Iterator[RuleResult]:
                 message="no fence-peer handler: I/O stays suspended when the peer is lost"
                 if FENCE in lacking
                 else "no unfence-peer handler: an outdated replica stays outdated, and the next failover has no target",
-                chain=f"fencing {policy}; no handler {' and '.join(lacking)}",
+                chain=f"fencing {policy}; no handler {format_list(lacking)}",
                 yaml="the templates name the handlers; " + SETUP,
                 by_hand=_handler_steps(resource),
             )

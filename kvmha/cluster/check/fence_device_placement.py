@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule
 from kvmha.cluster.facts.fence_levels import Outlet, list_levels, list_outlets
 from kvmha.policy.fencing_levels import MAINS_LOST, SWITCHES, UNKNOWN, kind_of, predict_course
+from kvmha.policy.formats import format_list
 from kvmha.policy.network_links import normalize_address
 from kvmha.remedy import advise, advise_step
 
@@ -113,7 +114,7 @@ def _check_fencing_power(facts: Facts) -> Iterator[RuleResult]:
             subject=node,
             message=f"cannot be fenced without mains, as its management controller is off then too: {effect} until "
             "somebody runs " + advise(f"kvmha cluster start --without {node}"),
-            chain=f"each fencing level needs {' or '.join(sorted({device.agent for device in course.failed}))}",
+            chain=f"each fencing level needs {format_list(sorted({device.agent for device in course.failed}), 'or')}",
             yaml=f"{way}, or nodes: fencing: a power strip with level: {number} (docs/fencing.md)",
             by_hand=(
                 advise_step(

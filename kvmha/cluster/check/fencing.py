@@ -10,7 +10,7 @@ from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.fence_times import fence_action, fence_timeout, find_needed_time
 from kvmha.policy import fencing_levels
 from kvmha.policy.cluster_snapshot import parse_score
-from kvmha.policy.formats import format_exact_seconds
+from kvmha.policy.formats import format_exact_seconds, format_list
 from kvmha.policy.power_agents import BMC_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import is_fencing_concurrent, version_of
@@ -56,7 +56,7 @@ def _check_fencing_none(facts: Facts) -> Iterator[RuleResult]:
             yield Problem(
                 subject=node,
                 message="is fenced only after a crash of its kernel: after any other failure its guests stay down",
-                chain=f"each fencing level needs {' or '.join(device.name for device in course.failed)}",
+                chain=f"each fencing level needs {format_list((device.name for device in course.failed), 'or')}",
                 yaml=f"nodes: {node}: fencing: fence_kdump alone in level 1, and a device with level: 2",
                 by_hand=(advise(f"pcs stonith level add 2 {node} DEVICE", blanks=["DEVICE"]),),
             )

@@ -24,6 +24,7 @@ from kvmha.cluster.facts.records import KEPT
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.disk_places import OTHER_DISK
+from kvmha.policy.formats import format_list
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true
 
@@ -145,7 +146,7 @@ def _check_conflicts(facts: Facts, *codes: str) -> Iterator[RuleResult]:
             yield Problem(
                 subject=conflict.guest,
                 message=conflict.said,
-                chain=f"the definitions of {' and '.join(dict.fromkeys((conflict.guest, conflict.other)))}",
+                chain=f"the definitions of {format_list(dict.fromkeys((conflict.guest, conflict.other)))}",
                 by_hand=(guest_claims.REMEDIES[conflict.code],),
             )
 

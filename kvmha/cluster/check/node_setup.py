@@ -8,6 +8,7 @@ from kvmha.cluster.check.remedies import SETUP
 from kvmha.cluster.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
 from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
 from kvmha.package_names import APT, REINSTALL
+from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:
@@ -122,7 +123,7 @@ def _check_cluster_not_enabled(facts: Facts) -> Iterator[RuleResult]:
                 subject=node.node,
                 message="the cluster does not start at boot: after fencing the node stays out, and the next failure "
                 "finds no spare",
-                chain=f"{' and '.join(lacking)} not enabled",
+                chain=f"{format_list(lacking)} not enabled",
                 by_hand=(advise(f"pcs cluster enable {node.node}"),),
             )
 
@@ -154,7 +155,7 @@ def _check_two_libvirts(facts: Facts) -> Iterator[RuleResult]:
             yield Problem(
                 subject=node.node,
                 message="two libvirt daemons manage the same guests, and each daemon knows only some of the guests",
-                chain=f"{' and '.join(enabled)} are enabled",
+                chain=f"{format_list(enabled)} are enabled",
                 by_hand=(
                     advise_step(
                         "systemctl disable --now libvirtd.service libvirtd.socket",

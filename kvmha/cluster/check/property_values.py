@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.remedies import set_property
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
 from kvmha.cluster.check.time_values import PROPERTIES as TIMES
+from kvmha.policy.formats import format_list
 from kvmha.tools.pacemaker.cib import is_true
 
 if TYPE_CHECKING:
@@ -89,7 +90,7 @@ def _expected(name: str, value: str) -> str:
         return "true or false"
     if name in NUMBERS and not (value.strip().lstrip("+-")[:1].isdecimal() or value.endswith("INFINITY")):
         return "a whole number"
-    return " or ".join(CHOICES[name]) if name in CHOICES and value not in CHOICES[name] else ""
+    return format_list(CHOICES[name], "or") if name in CHOICES and value not in CHOICES[name] else ""
 
 
 def _has_underscores(name: str) -> bool:

@@ -8,6 +8,7 @@ from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, Problem, Rule, nodes_with
 from kvmha.cluster.facts import written_disks
 from kvmha.policy import cut_networks, disk_places
+from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ def _check_secret_differs(facts: Facts) -> Iterator[RuleResult]:
                 nodes.setdefault(label, {}).setdefault(digest, []).append(node)
         for label, by_digest in sorted(nodes.items()):
             if len(by_digest) > 1:
-                groups = ", another on ".join(" and ".join(each) for each in by_digest.values())
+                groups = ", another on ".join(format_list(each) for each in by_digest.values())
                 yield Problem(
                     subject=guest.id,
                     message=f"its secret {label} has one value on {groups}: with a wrong one it does not start",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
 from kvmha.cluster.facts.records import KEPT, definition_path
+from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
@@ -35,7 +36,7 @@ def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
             yield Problem(
                 subject=guest.id,
                 message="its screen listens without a password: whoever reaches the port can see it, and type",
-                chain=f"<graphics> of the type {' and '.join(kinds)}" if kinds else "it runs with an older definition",
+                chain=f"<graphics> of the type {format_list(kinds)}" if kinds else "it runs with an older definition",
                 by_hand=(change, restart) if kinds else (restart,),
             )
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.policy.fencing_levels import without_reserve, worst_case_s
-from kvmha.policy.formats import format_exact_seconds
+from kvmha.policy.formats import format_exact_seconds, format_list
 from kvmha.policy.timing.recovery import DECIDE_MOST_S
 from kvmha.remedy import advise
 
@@ -87,7 +87,7 @@ def _longest_fencing(facts: Facts, *, with_later_levels: bool = False) -> tuple[
         levels = list_levels(facts, node) if with_later_levels else without_reserve(list_levels(facts, node))
         if worst_case_s(levels) > worst:
             worst = worst_case_s(levels)
-            which = ", then ".join(" and ".join(level.names) for level in levels)
+            which = ", then ".join(format_list(level.names) for level in levels)
     worst = max(worst, facts.watchdog_wait_s)
     needed = DECIDE_MOST_S + worst
     return needed, f"decision {DECIDE_MOST_S:g} + fencing by {which} {worst:g} = {needed:g} s"

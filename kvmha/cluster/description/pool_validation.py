@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.policy.formats import format_list
 from kvmha.policy.pools import list_ports
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ def find_errors(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
         # A field that is not valid by itself is absent.
         kinds = [kind for kind in FIELDS_BY_KIND if pool.get(kind, True)]
         if len(kinds) != 1:
-            yield place, f"{' and '.join(kinds) or 'no kind'} given (expected one of drbd, folder and rbd)"
+            yield place, f"{format_list(kinds) or 'no kind'} given (expected one of drbd, folder and rbd)"
             continue
         for kind, fields in FIELDS_BY_KIND.items():
             if kind != kinds[0]:

@@ -18,7 +18,7 @@ from kvmha.cluster.description.resource_ids import (
     drbd_primary_id,
     fence_device_id,
 )
-from kvmha.policy.formats import format_count
+from kvmha.policy.formats import format_count, format_list
 from kvmha.policy.network_links import normalize_address, split_zone
 from kvmha.policy.start_order import find_circle
 
@@ -91,7 +91,7 @@ def _node_errors(values: Values) -> Errors:
     if nodes is None:
         return
     if len(nodes) not in TEMPLATE_BY_SIZE:
-        yield "nodes", f"{format_count(len(nodes), 'node')} (expected {' or '.join(map(str, TEMPLATE_BY_SIZE))})"
+        yield "nodes", f"{format_count(len(nodes), 'node')} (expected {format_list(map(str, TEMPLATE_BY_SIZE), 'or')})"
     by_node = {number: node["addresses"] for number, node in enumerate(nodes) if "addresses" in node}
     model, links = next(((number, addresses) for number, addresses in by_node.items() if addresses), (0, ()))
     for number, addresses in by_node.items():

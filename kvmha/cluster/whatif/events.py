@@ -35,6 +35,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.policy import server_rooms
 from kvmha.policy.cluster_snapshot import MEMBER, ClusterSnapshot
 from kvmha.policy.failover import FailureEvent
+from kvmha.policy.formats import format_list
 from kvmha.policy.units import MIB, TIB, parse_size
 from kvmha.record import Record
 from kvmha.remedy import about
@@ -78,7 +79,7 @@ def parse(event_words: Sequence[str], snapshot: ClusterSnapshot) -> tuple[tuple[
         values = tuple(left[: len(names)])
         left = left[len(names) :]
         if len(values) < len(names) or any(value in EVENTS or value == THEN for value in values):
-            raise UserError(about(word, f"{' and '.join(names)} missing (such as: {word} {' '.join(names)})"))
+            raise UserError(about(word, f"{format_list(names)} missing (such as: {word} {' '.join(names)})"))
         event = Event(word=word, values=values)
         _check_event(event, snapshot)
         phases[-1].append(event)

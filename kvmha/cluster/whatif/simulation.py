@@ -11,7 +11,7 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import failover, placement, whatif_answer
 from kvmha.policy.cluster_snapshot import GUEST, REPLICA
 from kvmha.policy.failover import ERROR, NOTE, WARNING, Caution, FailureEvent
-from kvmha.policy.formats import format_first
+from kvmha.policy.formats import format_first, format_list
 from kvmha.policy.scheduler_plan import PlannedTransition
 from kvmha.policy.whatif_answer import DOWN, HELD, STOPS, Answer, SimulatedEvents
 from kvmha.remedy import problem_of
@@ -277,7 +277,7 @@ def _link_cautions(phase: Sequence[Event], snapshot: ClusterSnapshot, before: tu
             message = "no link in common"
             if len(snapshot.members) > 2:
                 message += "; corosync needs all nodes to reach each other, so the outcome is not predicted"
-            cautions.append(Caution(code="link", severity=ERROR, subject=" and ".join(pair), said=message))
+            cautions.append(Caution(code="link", severity=ERROR, subject=format_list(pair), said=message))
     return cautions
 
 

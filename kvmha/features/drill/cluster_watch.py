@@ -13,6 +13,7 @@ from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.host import CommandError
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.duplicates import Duplicate, DuplicateFinder
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import node_status
@@ -173,7 +174,7 @@ class NodeWatch:
                 rule=TWICE,
                 subject=twice.thing,
                 at=twice.at,
-                message=f"{twice.thing} was on {' and '.join(twice.holders)} at the same time",
+                message=f"{twice.thing} was on {format_list(twice.holders)} at the same time",
             )
             for twice in overlaps
         ]
@@ -266,7 +267,7 @@ def find_recovery_obstacle(before: ClusterStatus, now: ClusterStatus | None) -> 
             return f"{resource.name} is {problem}"
         # Between the two halves of a migration nothing is pending.
         if len(resource.nodes) > 1:
-            return f"{resource.name} is active on {' and '.join(resource.nodes)}"
+            return f"{resource.name} is active on {format_list(resource.nodes)}"
     return "" if now.is_quorate else "no quorum"
 
 

@@ -16,7 +16,7 @@ from kvmha.features.imports import source_disks, source_files
 from kvmha.features.imports.source_disks import SourceDisk
 from kvmha.features.imports.source_files import Archive, LocalFolder, OtherHost, RemoteFolder
 from kvmha.policy.foreign_machine import SourceError, parse_boolean, with_targets
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.formats import format_bytes, format_list
 from kvmha.tools.proxmox import commands, conf_file, guest_conf
 from kvmha.tools.vmware import ovf, vmx
 
@@ -206,7 +206,7 @@ class _BackupSource(_FolderSource):
         names = self._list_images(drive)
         if len(names) != 1:
             expected = f"disk-drive-{drive.key}.raw or drive-{drive.key}.img"
-            raise SourceError(f"the folder has {' and '.join(names) or 'no image of it'} (expected {expected})")
+            raise SourceError(f"the folder has {format_list(names) or 'no image of it'} (expected {expected})")
         disk = source_disks.open_file(self.host, self._folder, self._folder.find(names[0]), "raw")
         if drive.bus and disk.size < drive.size:
             raise SourceError(f"{names[0]}: has {disk.size} of {drive.size} bytes (extract the backup again)")

@@ -359,8 +359,8 @@ def make_title(events: Sequence[ClusterEvent], recoveries: Sequence[Recovery], a
         event.subject for event in events if event.kind == cluster_log.FENCING_FAILED and event.subject not in fenced
     )
     failures = list(dict.fromkeys(map(describe_failure, (e for e in events if e.kind == cluster_log.OPERATION_FAILED))))
-    parts = [f"{' and '.join(fenced)} {'was' if len(fenced) == 1 else 'were'} fenced"] if fenced else []
-    parts += [f"{' and '.join(unfenced)} could not be fenced"] if unfenced else []
+    parts = [f"{format_list(fenced)} {'was' if len(fenced) == 1 else 'were'} fenced"] if fenced else []
+    parts += [f"{format_list(unfenced)} could not be fenced"] if unfenced else []
     if not parts:
         more = f" and {format_count(len(failures) - 1, 'more failure')}" if len(failures) > 1 else ""
         parts = [f"{failures[0]}{more}"]

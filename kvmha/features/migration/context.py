@@ -12,6 +12,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.ocf.spec import parse_params
 from kvmha.policy import guest_state
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.formats import format_list
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import definition, migration_parameters
@@ -75,7 +76,7 @@ class GuestResource:
     def source(self) -> str:
         """The node that runs the guest. Raises UserError if it runs on none or on several."""
         if len(self.nodes) != 1:
-            where = f"on {' and '.join(self.nodes)}" if self.nodes else "nowhere"
+            where = f"on {format_list(self.nodes)}" if self.nodes else "nowhere"
             raise UserError(about(self.name, f"runs {where} (only a guest that runs on one node can migrate)"))
         return self.nodes[0]
 

@@ -9,7 +9,7 @@ in the same way, and apart: one that no plan covers takes nothing from the prote
 
 from __future__ import annotations
 
-from kvmha.policy.formats import format_mib
+from kvmha.policy.formats import format_list, format_mib
 from kvmha.policy.placement.host_fit import location_score, reasons_against
 from kvmha.policy.placement.hosts_and_guests import (
     MEMORY_UNKNOWN,
@@ -138,7 +138,7 @@ def _is_last_host(cluster: PlacementCluster, name: str, lost: tuple[str, ...]) -
 def _stranded_reason(
     before: PlacementCluster, lost: tuple[str, ...], stranded: StrandedGuest, server_room: str = ""
 ) -> PlacementReason:
-    what = f"server room {server_room}" if server_room else " and ".join(lost)
+    what = f"server room {server_room}" if server_room else format_list(lost)
     guest = stranded.guest
     short = stranded.short_mib
     lacks = "" if short is None else f" (short of {format_mib(short)})"

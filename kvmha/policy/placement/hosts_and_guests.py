@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.formats import format_mib
+from kvmha.policy.formats import format_list, format_mib
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -195,7 +195,7 @@ class NPlusOne(Record):
             return f"the loss of {loss} leaves capacity for every guest"
         worst = next(plan for plan in self.plans if not plan.holds)
         names = ", ".join(stranded.guest for stranded in worst.stranded)
-        lost = f"without {' and '.join(worst.lost)} no capacity is left for {names}"
+        lost = f"without {format_list(worst.lost)} no capacity is left for {names}"
         first = worst.stranded[0]
         if self.holds is None:
             return f"not known whether {loss} may be lost: {first.reasons[0].said}"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot
 from kvmha.policy.failover import UP_TO_DATE_SCORE
-from kvmha.policy.formats import format_mib
+from kvmha.policy.formats import format_list, format_mib
 from kvmha.policy.placement import node_attributes
 from kvmha.policy.placement.host_fit import CPUS, MEMORY, Bins
 from kvmha.policy.placement.hosts_and_guests import (
@@ -203,7 +203,7 @@ def find_shortages(snapshot: ClusterSnapshot) -> tuple[Shortage, ...]:
         need = have - bins.left[host.name].get(MEMORY, 0)
         guests = tuple(sorted(bins.guests[host.name]))
         parts = [_describe_lack(name, -bins.left[host.name][name]) for name in sorted(lacks)]
-        message = f"{host.name}: short of {' and '.join(parts)} for {', '.join(guests)}"
+        message = f"{host.name}: short of {format_list(parts)} for {', '.join(guests)}"
         shortages.append(Shortage(node=host.name, need_mib=need, have_mib=have, guests=guests, said=message))
     return tuple(shortages)
 

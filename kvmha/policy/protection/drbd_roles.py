@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.policy.formats import format_list
 from kvmha.policy.protection.records import BAD, REDUCED, ProtectionPoint
 from kvmha.policy.replica import PRIMARY
 from kvmha.remedy import advise
@@ -38,7 +39,7 @@ def judge_roles(
         remedy = advise(f"drbdadm secondary {disk}", node=stray, place=place, condition="close what has it open, then")
         is_beside_guest = here in guest.nodes if replica.is_promoted else bool(set(guest.nodes) - {here})
         if len(primaries) > 1:
-            said = f"{disk}: Primary on {' and '.join(primaries)}, and {guest.name} does not migrate"
+            said = f"{disk}: Primary on {format_list(primaries)}, and {guest.name} does not migrate"
             yield ProtectionPoint(name=NAME, level=BAD, said=said, remedy=remedy, guests=(guest.name,))
         elif primaries and not is_beside_guest and (guest.nodes or not is_held(disk)):
             said = f"{disk}: Primary on {primaries[0]}, where {guest.name} does not run; it can start on no other node"

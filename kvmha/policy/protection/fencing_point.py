@@ -9,7 +9,7 @@ from kvmha.policy import (
     stopped_resources,
 )
 from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
-from kvmha.policy.formats import format_age
+from kvmha.policy.formats import format_age, format_list
 from kvmha.policy.level_proofs import FAILED, POWER_CYCLE, PROVEN, REAL_FENCING, UNFINISHED, LevelProof
 from kvmha.policy.protection.records import (
     BAD,
@@ -108,7 +108,7 @@ def _describe_unproven(levels: list[LevelProof], unproven: list[LevelProof], *, 
 
 def _name_levels(proofs: list[LevelProof]) -> str:
     """Return such words as "level 1 of n1, n2 and level 2 of n1"."""
-    return " and ".join(
+    return format_list(
         f"level {number} of {', '.join(proof.target for proof in proofs if proof.level == number)}"
         for number in sorted({proof.level for proof in proofs})
     )

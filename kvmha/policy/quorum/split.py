@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.policy.formats import format_list
 from kvmha.policy.quorum.votes import (
     Part,
     QuorumRules,
@@ -93,7 +94,7 @@ def _judge_part(rules: QuorumRules, fresh: Part) -> PartVerdict:
     elif len(fatal) == len(part.members):
         messages.append("one more failure stops everything")
     elif fatal:
-        messages.append(f"the loss of {' or '.join(fatal)} stops everything")
+        messages.append(f"the loss of {format_list(fatal, 'or')} stops everything")
     if device_is_fatal:
         messages.append("the loss of the quorum device stops everything")
     return PartVerdict(
@@ -136,7 +137,7 @@ def _explain_quorum(rules: QuorumRules, part: Part) -> str:
 def _explain_no_quorum(rules: QuorumRules, part: Part) -> str:
     if part.is_waiting and part.votes != part.expected and part.votes >= part.quorum:
         missing = [voter.name for voter in rules.voters if voter.name not in part.members]
-        return f"wait_for_all: waits for {' and '.join(missing)} (it has {part.votes} of {part.expected} votes)"
+        return f"wait_for_all: waits for {format_list(missing)} (it has {part.votes} of {part.expected} votes)"
     return f"it has {part.votes} of {part.expected} votes, and {part.quorum} are needed: it may start and fence nothing"
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute
 from kvmha.tools.domain.disks import Disk, read_disk
@@ -138,7 +139,7 @@ class Devices:
             layers = (
                 (["encryption"] if image.encryption else []) + (["slice"] if image.slice else []) + [*image.unknown]
             )
-            through = f", as the guest sees it through its {' and '.join(layers)}" if layers else ""
+            through = f", as the guest sees it through its {format_list(layers)}" if layers else ""
             self.notes.append(f"{label}: {image.label}: upload it yourself, to the data volume {volume}{through}")
         elif image.slice:
             self.notes.append(f"{label}: only its slice is uploaded")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.policy.formats import format_list
 from kvmha.policy.power_agents import POWER_ON_ALERT
 from kvmha.tools.pacemaker import cib
 
@@ -56,7 +57,7 @@ def find_maintenance(live: Document, status: ClusterStatus, name: str) -> str:
     nodes = [node.name for node in status.nodes if node.is_maintenance and seen and node.name in seen.nodes]
     causes = {
         "maintenance-mode is set": cib.is_true(live.records.properties.get("maintenance-mode", "")),
-        f"{' and '.join(nodes)} is in maintenance": bool(nodes),
+        f"{format_list(nodes)} is in maintenance": bool(nodes),
         "it has maintenance=true": cib.is_true(meta.get("maintenance", "")),
         "it has is-managed=false": not cib.is_true(meta.get("is-managed", ""), default=True),
     }

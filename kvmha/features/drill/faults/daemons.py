@@ -17,6 +17,7 @@ from kvmha.features.drill.faults.plan import (
     stop_background_argv,
 )
 from kvmha.host import SIGKILL
+from kvmha.policy.formats import format_list
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about
 from kvmha.tools.linux import processes
@@ -66,7 +67,7 @@ def _find_libvirt_unit(host: Host) -> str:
     for unit in LIBVIRT_UNITS:
         if host.run(*systemctl.is_active_argv(unit), timeout=COMMAND_TIMEOUT_S, ok=None).rc == 0:
             return unit
-    raise UserError(f"libvirt: no daemon is running (expected {' or '.join(LIBVIRT_UNITS)})")
+    raise UserError(f"libvirt: no daemon is running (expected {format_list(LIBVIRT_UNITS, 'or')})")
 
 
 def _find_pacemaker_pid(name: str) -> str:
