@@ -113,7 +113,7 @@ class Reader:
             for node, number in ((node, number) for node in HOSTS for number in (1, 2)):
                 assert "no request" in self.run(OTHER[site], node, f"ssh -T {site}{number}", ok=(2,))
         checked, rehearsed = (self.run("b", "n1", command) for command in self.commands(7, "b1"))
-        assert "vdb: was encrypted by libvirt, and is not encrypted here" in checked
+        assert "vdb: was encrypted by libvirt; here only its storage can do that" in checked
         assert "answered after" in rehearsed
         for node in HOSTS:
             assert self.run("a", node, *self.commands(7, "a1")).splitlines() == self.lines(7, "taken")

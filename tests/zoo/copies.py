@@ -29,7 +29,7 @@ class Copies:
         try:
             self.describe_standby(cluster, unencrypted="no")
             if self.animal.is_encrypted:
-                assert "its site replica would be unencrypted" in self.kvmha("site", "pull", self.name, code=1).err
+                assert "would be stored unencrypted" in self.kvmha("site", "pull", self.name, code=1).err
                 self.sh("test ! -e standby/disks")
                 self.describe_standby(cluster, unencrypted="yes")
             self.kvmha("site", "pull", self.name)

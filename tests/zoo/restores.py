@@ -45,7 +45,7 @@ class Restores:
     def permit_plain(self, *argv, code=2):
         """Return the option that an encrypted guest needs for a pool, and check that it is refused without it."""
         if self.animal.is_encrypted:
-            assert "a pool would store it unencrypted" in self.kvmha(*argv, code=code).err
+            assert "would be stored unencrypted" in self.kvmha(*argv, code=code).err
         return ("--unencrypted",) * self.animal.is_encrypted
 
     def take_restored(self, result):

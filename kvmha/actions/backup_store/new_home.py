@@ -132,7 +132,9 @@ def adapt_guest(
 
 
 def _describe_disks(stored: StoredGuest, disks: Collection[str]) -> list[str]:
-    notes = [about(target, "was encrypted by libvirt, and is not encrypted here") for target in stored.encrypted]
+    notes = [
+        about(target, "was encrypted by libvirt; here only its storage can do that") for target in stored.encrypted
+    ]
     for disk in parse_disks(stored.definition):
         if not disk.is_drive and disk.target not in disks:
             notes.append(about(disk.target, f"not in the backup, and left out (it was {disk.image.label})"))

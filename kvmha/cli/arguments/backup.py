@@ -155,7 +155,7 @@ def _add_restore(verbs: Any) -> None:
     )
     parser.add_argument("--stopped", action="store_true", help="do not start a guest that is added")
     parser.add_argument(
-        "--unencrypted", action="store_true", help="restore disks that libvirt encrypted into a pool, unencrypted"
+        "--unencrypted", action="store_true", help="restore disks that libvirt encrypted also without dm-crypt"
     )
     _add_choice(parser)
     parser.add_argument(

@@ -22,6 +22,7 @@ from kvmha.actions.guest_config import arrival_files, change, guest_fields, gues
 from kvmha.actions.guest_config.addition import Addition
 from kvmha.actions.guest_config.guest_store import claim_guests
 from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
+from kvmha.actions.pools import encryption
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.features.site import watch
@@ -89,7 +90,7 @@ class RestoreOrder(Record):
     fields: tuple[str, ...] = ()
     is_stopped: bool = False
     allows_plain: bool = False
-    """Disks that libvirt encrypted may be written without that."""
+    """Disks that libvirt encrypted may be written to storage that is not known to encrypt."""
 
 
 class RestoredGuest(Record):
@@ -217,6 +218,7 @@ class _Restore:
         self._refuse_replica()
         self._refuse_unusable()
         orders = self._order_disks()
+        self._refuse_unencrypted(orders)
         guest.plan(orders)
         adapted = self._adapt(orders, others)
         self._machine = new_machine.as_clone(adapted.xml, guest.name) if guest.is_copy else adapted.xml
@@ -257,12 +259,15 @@ class _Restore:
             raise UserError(about(name, f"backup {backup.id} has no disks (--as FOLDER writes its definition)"))
         if encrypted and not self._stored.is_as_guest_sees:
             restore_checks.refuse_encrypted_bytes(self._restic, backup, encrypted)
-        if encrypted and not self._order.allows_plain:
-            problem = "libvirt encrypted this disk, and a pool would store it unencrypted"
-            raise UserError(about(name, f"{', '.join(encrypted)}: {problem} (--unencrypted permits that)"))
         refuse_unreadable(self._host, self._restic, backup, backup.disks)
         # While old backups are removed, this is refused before a disk is made.
         self._restic.can_lock()
+
+    def _refuse_unencrypted(self, orders: Sequence[DiskOrder]) -> None:
+        encrypted = () if self._order.allows_plain else self._stored.encrypted
+        for pool in sorted({order.pool for order in orders if order.target in encrypted}):
+            if place := encryption.find_unencrypted(self._guest.pools.storage(pool)):
+                raise UserError(about(self._guest.name, encryption.format_refusal(encrypted, place, "--unencrypted")))
 
     def _order_disks(self) -> list[DiskOrder]:
         backup = self._backup

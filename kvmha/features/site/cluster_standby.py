@@ -14,7 +14,7 @@ from kvmha.actions.backup_store.repository import open_repository
 from kvmha.actions.command_frame.progress import say_nothing
 from kvmha.actions.guest_config import arrival_files, change
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
-from kvmha.actions.pools import held_disks
+from kvmha.actions.pools import encryption, held_disks
 from kvmha.actions.pools.live_pools import open_pools
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError, advise_again
@@ -119,6 +119,15 @@ class ClusterStandby(Standby):
     def refuse_no_room(self, needed: int) -> None:
         """Refuse by the pool's use; a node may be away, as long as no disk is made."""
         self._open_pools().refuse_full(self.settings.pool or "", needed)
+
+    def find_unencrypted(self, replica: Replica) -> str:
+        """Ask the nodes of its pools; after the first pull, a node that is away holds up no other."""
+        pools = self._open_pools()
+        names = {self.settings.pool or ""}
+        names.update(pools.disks[disk.name].pool for disk in replica.disks.values() if disk.name in pools.disks)
+        storages = map(pools.storage, sorted(names))
+        places = (encryption.find_unencrypted(each, is_online_enough=bool(replica.backup)) for each in storages)
+        return next(filter(None, places), "")
 
     def make_disk(self, guest: str, target: str, size: int) -> ReplicaDisk:
         """Return a new disk of the pool. One on DRBD has whole extents, and so may be a little larger."""

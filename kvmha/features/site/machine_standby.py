@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from kvmha import running_command
 from kvmha.actions.admission import definition, libvirt_access
 from kvmha.actions.backup_store.new_home import adapt_guest
+from kvmha.actions.pools import encryption
 from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.cluster.state import site_state
 from kvmha.cluster.state.missing_files import find_missing_files, find_missing_objects
@@ -100,12 +101,21 @@ class MachineStandby(Standby):
     def _folder(self) -> str:
         return os.path.normpath(self.settings.folder or "")
 
-    def refuse_no_room(self, needed: int) -> None:
-        """Refuse by the folder's file system, as for a pool."""
+    def _find_existing_folder(self) -> str:
+        """Return the folder, or the one in which it will be made."""
         place = self._folder
         while not os.path.exists(place):
             place = os.path.dirname(place)
-        usage = shutil.disk_usage(place)
+        return place
+
+    def find_unencrypted(self, replica: Replica) -> str:
+        """Look at the folder, and at those of its files."""
+        folders = {self._find_existing_folder(), *(os.path.dirname(disk.name) for disk in replica.disks.values())}
+        return encryption.find_unencrypted_here(self.host, sorted(folders))
+
+    def refuse_no_room(self, needed: int) -> None:
+        """Refuse by the folder's file system, as for a pool."""
+        usage = shutil.disk_usage(self._find_existing_folder())
         after = PoolUse(size=usage.used + usage.free, used=usage.used + needed).percent
         if after > FULL_PERCENT:
             raise UserError(

@@ -13,6 +13,7 @@ from kvmha import system_log
 from kvmha.actions.backup_store import catalog, differences, restore_checks
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.actions.backup_store.stored_guest import parse_stored_guest, read_guest_files
+from kvmha.actions.pools import encryption
 from kvmha.errors import UserError
 from kvmha.features.site import pull_disks, replica_checks, replica_files
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate, UpdateError
@@ -222,11 +223,9 @@ class Puller:
         self.refuse_name(backup.guest, backup.made_as)
         stored = self.read(backup)
         self.refuse_other_cluster(stored)
-        if stored.encrypted and not standby.settings.unencrypted:
-            problem = "libvirt encrypts it, and its site replica would be unencrypted"
-            raise UserError(
-                about(replica.guest, f"{', '.join(stored.encrypted)}: {problem} (site.unencrypted permits that)")
-            )
+        if stored.encrypted and not standby.settings.unencrypted and (place := standby.find_unencrypted(replica)):
+            problem = encryption.format_refusal(stored.encrypted, place, "site.unencrypted")
+            raise UserError(about(replica.guest, problem))
         if not stored.is_as_guest_sees:
             restore_checks.refuse_encrypted_bytes(self.other, backup, stored.encrypted)
         if replica.state != REPLICA and uuid not in ("", replica.uuid):

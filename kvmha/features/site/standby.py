@@ -131,6 +131,10 @@ class Standby(abc.ABC):
         """Raise UserError if so many more bytes would leave too little room where the disks are."""
 
     @abc.abstractmethod
+    def find_unencrypted(self, replica: Replica) -> str:
+        """Return where a replica's present or new disks would lie unencrypted; nothing if nowhere."""
+
+    @abc.abstractmethod
     def make_disk(self, guest: str, target: str, size: int) -> ReplicaDisk:
         """Return a new disk that reads as zeros. Record it before you write to it: until then this call returns it."""
 

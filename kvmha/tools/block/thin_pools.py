@@ -25,6 +25,7 @@ STATUS_TIMEOUT_S = 10.0
 
 LAYOUTS_ARGV = (*lvm.LIST_ARGV[:-1], "vg_name,lv_name,segtype,chunk_size,lv_kernel_major,lv_kernel_minor")
 GROUPS_ARGV = ("vgs", *lvm.LIST_ARGV[1:-1], "vg_name,vg_tags,lv_count,vg_free")
+DEVICES_ARGV = ("pvs", *lvm.LIST_ARGV[1:-1], "vg_name,pv_major,pv_minor")
 
 
 class PoolSpace(Record):
@@ -102,6 +103,12 @@ def query_groups(host: Host) -> dict[str, Group]:
         )
         for row in _query_rows(host, GROUPS_ARGV, "vg")
     }
+
+
+def query_devices(host: Host, group: str) -> list[str]:
+    """Return the numbers of a volume group's devices, such as 8:16. Raises CommandError."""
+    rows = _query_rows(host, DEVICES_ARGV, "pv")
+    return [f"{row['pv_major']}:{row['pv_minor']}" for row in rows if row["vg_name"] == group]
 
 
 def _query_rows(host: Host, argv: tuple[str, ...], kind: str) -> list[dict[str, str]]:

@@ -103,6 +103,8 @@ class Lvm:
         self.pools = {}
         self.free = {}
         """By volume group, the bytes that no pool has."""
+        self.devices = {}
+        """By volume group, the major and minor numbers of its devices, if they are not the usual disk."""
         self.volumes = {}
 
     def add_pool(self, name, size):
@@ -280,6 +282,19 @@ def vgs(process):
         for g in sorted({*names})
     ]
     return json.dumps({"report": [{"vg": rows}]})
+
+
+@program("pvs")
+def pvs(process):
+    lvm, options, names = _parse(process, ("--nosuffix",), ("--reportformat", "--units", "--options"))
+    if names or options.get("--options") != ["vg_name,pv_major,pv_minor"]:
+        raise NotPlayed(process.argv)
+    rows = [
+        {"vg_name": group, "pv_major": str(major), "pv_minor": str(minor)}
+        for group in sorted({name.partition("/")[0] for name in lvm.pools})
+        for major, minor in lvm.devices.get(group, [(8, 16)])
+    ]
+    return json.dumps({"report": [{"pv": rows}]})
 
 
 @program("lvcreate")

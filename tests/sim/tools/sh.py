@@ -247,7 +247,7 @@ def _format_status(node, path, options):
         status = os.stat(path)
         values = {
             "s": status.st_size, "b": status.st_blocks, "B": 512, "a": f"{status.st_mode & 0o7777:o}", "n": path,
-            "u": status.st_uid, "g": status.st_gid, "Y": int(status.st_mtime),
+            "u": status.st_uid, "g": status.st_gid, "Y": int(status.st_mtime), "d": status.st_dev,
             "y": f"{datetime.fromtimestamp(status.st_mtime, timezone.utc):%F %T.%f000 %z}",
             "t": f"{os.major(status.st_rdev):x}", "T": f"{os.minor(status.st_rdev):x}",
         }  # fmt: skip

@@ -92,7 +92,7 @@ SITE = (
     flag_field(
         "unencrypted",
         default=False,
-        help="Guests whose disks libvirt encrypts at the home site get site replicas too, which are unencrypted.",
+        help="Guests whose disks libvirt encrypts at the home site get site replicas also without dm-crypt here.",
     ),
     Field(
         name="hook",
