@@ -103,7 +103,11 @@ def test_a_snapshot_of_which_restic_has_read_only_a_part_is_not_taken_for_the_co
         del files[max(files)]
 
     monkeypatch.setattr(changes_sender, "send_confirmation", lose_a_piece)
-    assert {"forget", "copy"} <= {*move(SWITCH, world)[1]}
+    runs = move(SWITCH, world)[1]
+    # An append-only repository would refuse a removal.
+    assert ("copy" in runs, "forget" in runs) == (True, False)
+    times = [backup.at for backup, _records in sites.read_backups(world, STANDBY)]
+    assert len(times) == len(set(times))
 
 
 def test_a_replica_does_not_get_a_backup_that_does_not_count_at_home():

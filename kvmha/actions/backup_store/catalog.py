@@ -51,6 +51,9 @@ STORED = "stored="
 PULLED = "pulled="
 """In the note that confirms the copy of another site's backup: when it came."""
 
+EXCEPT = "except="
+"""In such a note too: the id of a snapshot of the same time that lacks a part, and that no note is about."""
+
 SINCE = "since="
 """In a note that sets a backup aside: the guest's backups between that time and this one are aside too."""
 
@@ -143,10 +146,13 @@ def find_pieces(files: Mapping[str, StoredFile], target: str) -> dict[int, int]:
     return {piece_index(path): file.stamp for path, file in own if file.stamp != ZEROS * SECOND}
 
 
-def confirm_backup(restic: Restic, backup: Backup, bytes_stored: int, *, pulled_at: float = 0.0) -> Backup:
-    """Have a backup count. Raises ResticError."""
+def confirm_backup(
+    restic: Restic, backup: Backup, bytes_stored: int, *, pulled_at: float = 0.0, broken: Iterable[str] = ()
+) -> Backup:
+    """Have a backup count, but not the ``broken`` snapshots of its time. Raises ResticError."""
     pulled_at = round(pulled_at, 3)
     tags = (NOTE, CONFIRMED, f"{STORED}{bytes_stored}", *([f"{PULLED}{pulled_at}"] if pulled_at else []))
+    tags += tuple(f"{EXCEPT}{name}" for name in broken)
     mark = restic.add_note(CONFIRMED, host=backup.made_as or backup.guest, at=backup.at, tags=tags)
     order = pulled_at or backup.order
     return backup.replace(bytes_stored=bytes_stored, marks=(mark,), pulled_at=pulled_at, order=order)
@@ -198,6 +204,8 @@ def parse_backups(snapshots: Sequence[Snapshot]) -> tuple[Backup, ...]:
     spans = []
     for snapshot in (snapshot for snapshot in snapshots if FORMATS.keys() & snapshot.tags):
         own = notes.get((snapshot.host, round(snapshot.at * 1000)), ())
+        if any(f"{EXCEPT}{snapshot.original or snapshot.id}" in note.tags for note in own):
+            own = ()
         backups.append(_parse_backup(snapshot, own))
         spans += [(backups[-1], float(since)) for note in own if (since := _find_value(note.tags, SINCE))]
     for last, at in spans:

@@ -122,21 +122,20 @@ def copy_backup(
     if error := backup_error(backup):
         raise UserError(f"backup {backup.id} is refused: {error}")
     store.repair_index(own, watch)
-    snapshots = own.snapshots(tags=TAGS)
-    # One that was made here from sent changes may be of a run of restic that could read only a part.
-    unfinished = [each.id for each in find_same(parse_backups(snapshots), backup) if not is_finished(each)]
-    if broken := [each for each in unfinished if _list_sizes(own, each) != _list_sizes(source, backup.id)]:
-        own.forget(*broken)
-        snapshots = own.snapshots(tags=TAGS)
-    if not find_same(parse_backups(snapshots), backup):
+    found = find_same(parse_backups(own.snapshots(tags=TAGS)), backup)
+    # One that was made here from sent changes may be of a run of restic that could read only a part. It is left to the
+    # next prune: a removal needs the repository for itself, and an append-only one refuses it.
+    unfinished = [each.id for each in found if not is_finished(each)]
+    broken = [each for each in unfinished if _list_sizes(own, each) != _list_sizes(source, backup.id)]
+    if len(found) == len(broken):
 
         def watch_room() -> None:
             watch()
             refuse_full_repository(own)
 
         own.copy_snapshot(source, backup.id, watch=watch_room, on_progress=_tell_progress(host, say, backup.guest))
-        snapshots = own.snapshots(tags=TAGS)
-    found = find_same(parse_backups(snapshots), backup)
+        found = find_same(parse_backups(own.snapshots(tags=TAGS)), backup)
+    found = [each for each in found if each.id not in broken]
     if not found:
         raise ResticError(f"backup {backup.id} was removed before it was copied")
     copy = found[0]
@@ -149,7 +148,7 @@ def copy_backup(
             )
         )
     if copy.bytes_stored is None:
-        copy = catalog.confirm_backup(own, copy, backup.bytes_stored or 0, pulled_at=host.wall_clock())
+        copy = catalog.confirm_backup(own, copy, backup.bytes_stored or 0, pulled_at=host.wall_clock(), broken=broken)
     if copy.guest != backup.guest:
         follow_rename(own, copy, backup.guest)
     return copy.replace(guest=backup.guest, made_as=backup.made_as)

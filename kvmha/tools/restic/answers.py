@@ -28,6 +28,8 @@ class Snapshot(Record):
     """When it was begun, as seconds since the epoch."""
     host: str
     tags: tuple[str, ...]
+    original: str = ""
+    """Of a copy, the short id that it had in the repository in which it was made."""
 
 
 class StoredFile(Record):
@@ -94,6 +96,7 @@ def parse_snapshots(out: str) -> tuple[Snapshot, ...]:
             at=parse_time(each["time"]),
             host=each.get("hostname", ""),
             tags=tuple(each.get("tags") or ()),
+            original=(each.get("original") or "")[:ID_LENGTH],
         )
         for each in json.loads(out) or ()
     ]

@@ -58,6 +58,7 @@ class Snapshot(NamedTuple):
 
     def describe(self):
         fields = {"time": format_time(self.at_ns), "hostname": self.host, **({"tags": self.tags} if self.tags else {})}
+        fields |= {"original": self.original} if self.original else {}
         return {**fields, "id": self.id, "short_id": self.id[:8]}
 
 
