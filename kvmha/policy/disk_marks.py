@@ -28,6 +28,9 @@ CYCLE_S = 28 * DAY_S
 
 OVERDUE_S = 31 * DAY_S
 
+SAMPLES = 4
+"""Pieces of a disk, beside its first, that show whether it was replaced, emptied or formatted."""
+
 
 class DiskMark(Record):
     """What could be seen of a disk at a moment without reading it; empty if it was not found."""
@@ -61,6 +64,17 @@ def judge_marks(old: Mapping[str, DiskMark], new: Mapping[str, DiskMark], target
 def is_part_due(last_at: float, now: float) -> bool:
     """Tell whether the next part is to be compared; also after the clock was set back."""
     return abs(now - last_at) >= DAY_S
+
+
+def is_overdue(compared_at: float, now: float) -> bool:
+    """Tell whether a piece has gone without a comparison for too long to be trusted."""
+    return now - compared_at > OVERDUE_S
+
+
+def choose_samples(stored: Iterable[int]) -> set[int]:
+    """Return the first piece, and some of those with data, spread evenly."""
+    pieces = sorted(stored)
+    return {0, *(pieces[len(pieces) * (number + 1) // SAMPLES - 1] for number in range(SAMPLES) if pieces)}
 
 
 def choose_pieces(disk_size: int, last_at: float, now: float) -> set[int]:

@@ -9,8 +9,9 @@ import json
 
 import pytest
 
-from kvmha.features.site import replica_checks, replica_files
+from kvmha.features.site import replica_checks, replica_files, standby
 from kvmha.features.site.this_site import open_standby
+from kvmha.policy.disk_marks import DiskMark
 from tests.sim import clusters, invariants, sites
 from tests.sim.disk import Disk
 from tests.sim.files import Device
@@ -231,6 +232,63 @@ def test_a_fault_of_the_storage_is_found_within_a_month():
         world.skip_time(7 * DAY_S)
         expect(world, "b1", "site pull")
         assert read_status(world)["comparison_age_s"] < 29 * DAY_S
+    check_mended(world)
+
+
+def spoil_silently(world):
+    """Have the storage lose the records of the replica's first disk, without a sign of a write."""
+    world.watchers.remove(sites.check_replicas)
+    world.nodes["b1"].files.get(find_replica(world)).content.disk.records.clear()
+
+
+def start_after_loss(world):
+    sites.lose(world, HOME)
+    world.guests.allow(GUEST, REWIND)
+    return expect(world, "b1", LOST).out
+
+
+def test_after_a_loss_an_overdue_comparison_is_made_first():
+    world = replicated()
+    spoil_silently(world)
+    world.skip_time(40 * DAY_S)
+    assert "is overdue, and is made first" in start_after_loss(world)
+    check_mended(world)
+
+
+def test_after_a_loss_a_replica_that_was_compared_lately_is_not_read():
+    assert "compar" not in start_after_loss(replicated())
+
+
+def as_device(monkeypatch, world, **fields):
+    """Have the replica's disks look like devices, which the last pull has marked."""
+    mark = DiskMark(place="drbd", counter="first boot of b2", writes="8")
+
+    def record(process):
+        open_standby(process.node.host, print).update(GUEST, marks={"vda": mark, "vdb": mark})
+
+    assert world.finish(world.nodes["b1"].spawn(("kvmha", "site", "pull"), play=record)).rc == 0
+    monkeypatch.setattr(standby, "read_mark", lambda _host, _disk: mark.replace(counter="first boot of b1"))
+    monkeypatch.setattr(replica_checks, "read_peer_mark", lambda _host, _peer, _disk: mark.replace(**fields))
+
+
+def test_after_a_loss_a_device_is_not_read_if_another_node_has_seen_no_write(monkeypatch):
+    world = replicated()
+    as_device(monkeypatch, world)
+    assert "compar" not in start_after_loss(world)
+
+
+def test_after_a_loss_a_write_that_only_another_node_has_counted_is_found(monkeypatch):
+    world = touched()
+    as_device(monkeypatch, world, writes="16")
+    assert "comparing its site replica with" in start_after_loss(world)
+    check_mended(world)
+
+
+def test_after_a_loss_samples_find_an_emptied_device_whose_writes_nobody_has_counted(monkeypatch):
+    world = replicated()
+    spoil_silently(world)
+    as_device(monkeypatch, world, counter="second boot of b2")
+    assert "comparing samples" in start_after_loss(world)
     check_mended(world)
 
 

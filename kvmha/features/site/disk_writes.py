@@ -12,14 +12,19 @@ from kvmha.actions.guest_data.disk_identity import identify_stopped
 from kvmha.actions.pools import held_disks
 from kvmha.host import CommandError
 from kvmha.policy.disk_marks import DiskMark
+from kvmha.policy.replica import UP_TO_DATE
 from kvmha.storage import layers
 from kvmha.tools.drbd import statistics
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from kvmha.host import Host
     from kvmha.tools.domain.disks import Disk
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
+
+PEER_TIMEOUT_S = 10.0
 
 
 def read_mark(host: Host, disk: Disk) -> DiskMark:
@@ -43,17 +48,39 @@ def read_mark(host: Host, disk: Disk) -> DiskMark:
     return DiskMark(place=place)
 
 
+def read_peer_mark(host: Host, peer: Host, disk: Disk) -> DiskMark:
+    """Return the mark that another node has of a DRBD disk; an empty one unless each write reaches that node."""
+    with contextlib.suppress(OSError, CommandError):
+        replica = held_disks.find_replicas(host, [disk.path]).get(disk.path)
+        if replica is None:
+            return DiskMark()
+        files = (BOOT_ID, f"{_find_folder(host, disk.path)}/diskseq")
+        counter = _digest(tuple(peer.run("cat", file, timeout=PEER_TIMEOUT_S).out for file in files))
+        volumes, others = statistics.query(peer)
+        if any(each.disk == UP_TO_DATE for each in others if each.resource == replica.resource):
+            writes = _count_drbd_writes(volumes, replica.resource)
+            return DiskMark(place=read_mark(host, disk).place, counter=counter, writes=writes)
+    return DiskMark()
+
+
+def _find_folder(host: Host, path: str) -> str:
+    return "/sys/dev/block/{}:{}".format(*host.device_number(path))
+
+
 def _count_writes(host: Host, path: str) -> DiskMark:
     """Return what this kernel has written to a device. ``diskseq`` (Linux 5.15) differs for each new device."""
-    folder = "/sys/dev/block/{}:{}".format(*host.device_number(path))
+    folder = _find_folder(host, path)
     counter = _digest((host.read(BOOT_ID), host.read(f"{folder}/diskseq")))
     replica = held_disks.find_replicas(host, [path]).get(path)
     if replica is not None:
-        # DRBD's own count has the peer's writes too.
-        volumes = [each for each in statistics.query(host)[0] if each.resource == replica.resource]
-        return DiskMark(counter=counter, writes=_digest([each.counters.get("written") for each in volumes]))
+        return DiskMark(counter=counter, writes=_count_drbd_writes(statistics.query(host)[0], replica.resource))
     # Sectors written, and discarded (the kernel's Documentation/block/stat.rst).
     return DiskMark(counter=counter, writes=_digest(host.read(f"{folder}/stat").split()[6:14:7]))
+
+
+def _count_drbd_writes(volumes: Iterable[statistics.VolumeStatistics], resource: str) -> str:
+    """Return DRBD's own count, which has the peer's writes too."""
+    return _digest([each.counters.get("written") for each in volumes if each.resource == resource])
 
 
 def _digest(value: object) -> str:

@@ -13,20 +13,27 @@ from kvmha import alert, system_log
 from kvmha.actions.backup_store import catalog, disk_comparison, stored_disks
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.errors import UserError
+from kvmha.features.site.disk_writes import read_peer_mark
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_marks
-from kvmha.policy.disk_marks import SAME, UNSEEN, WRITTEN
+from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN
 from kvmha.policy.site_switch import UNDONE
 from kvmha.remedy import about, advise, without_subject
-from kvmha.tools.restic import RepositoryLockedError
+from kvmha.tools.restic import QUERY_LIMIT, RepositoryLockedError
 
 if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
     from kvmha.features.site.standby import Standby
     from kvmha.policy.site import Replica
     from kvmha.policy.stored_backups import Backup
     from kvmha.tools.restic import Restic
 
 ALERT = "site-replica-damaged"
+
+REPOSITORY_TIMEOUT_S = 30.0
+"""For how long a guest that is down waits for the repository, if its disks show no write."""
 
 
 def record_disks(standby: Standby, replica: Replica) -> Replica:
@@ -41,57 +48,112 @@ def check(standby: Standby, replica: Replica) -> Replica:
 
 def verify(standby: Standby, replica: Replica) -> Replica:
     """Do the same unless its disks prove that they are unchanged: before a switch stops the guest at home."""
-    return _compare_unless(standby, replica, (SAME,))
+    replica = _compare_unless(standby, replica, (SAME,))
+    return compare_due(standby, replica) if _is_overdue(standby, replica) else replica
 
 
 def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
     """Do the same while the guest is down. Raises UserError only for disks that were written to, and are not mended.
 
-    A device is not read for a mere doubt, which any other node than that of the last pull has.
+    Disks without a write are read only as far as their comparison is overdue. Of a device whose count of writes is
+    gone with a node or its boot, samples are read too: all of it would take hours, for the minutes since a pull.
     """
-    verdict = standby.judge_disks(replica) if _is_comparable(replica) else SAME
-    if verdict in (SAME, UNSEEN) or standby.is_guest(replica):
+    if not _is_comparable(replica) or standby.is_guest(replica):
         return replica
-    reason = "a device does not show whether it was written, and comparing it would delay the start"
-    if verdict == WRITTEN or any(mark.identity for mark in standby.read_marks(replica).values()):
-        try:
-            # Without a lock, which a prune would refuse.
-            own = open_repository(standby.host, standby.backup, is_read_only=True)
-            return _compare_all(standby, own, replica, find_backup(own, replica))
-        except FAILURES as error:
-            reason = without_subject(replica.guest, error)
-        if verdict == WRITTEN or standby.find(replica.guest).damage:
-            raise UserError(
-                about(
-                    replica.guest,
-                    f"its site replica has been written to, and cannot be repaired: {reason} (make "
-                    f"{standby.backup.repository} readable, and repeat the command)",
-                )
+    replica, verdict = _judge_with_peers(standby, replica)
+    is_overdue = _is_overdue(standby, replica)
+    if verdict in (SAME, UNSEEN) and not is_overdue:
+        return replica
+    try:
+        # Without a lock, which a prune would refuse.
+        own = open_repository(standby.host, standby.backup, is_read_only=True)
+        backup = find_backup(own, replica, timeout=QUERY_LIMIT if verdict == WRITTEN else REPOSITORY_TIMEOUT_S)
+        is_file = any(mark.identity for mark in standby.read_marks(replica).values())
+        if verdict == WRITTEN or (verdict == DOUBT and is_file):
+            return _compare_all(standby, own, replica, backup)
+        if is_overdue:
+            standby.report(f"{replica.guest}: the comparison of its site replica is overdue, and is made first")
+            replica = _compare_part(standby, own, replica, backup)
+        return _compare_samples(standby, own, replica, backup) if verdict == DOUBT else replica
+    except FAILURES as error:
+        reason = without_subject(replica.guest, error)
+    if verdict == WRITTEN or standby.find(replica.guest).damage:
+        raise UserError(
+            about(
+                replica.guest,
+                f"its site replica has been written to, and cannot be repaired: {reason} (make "
+                f"{standby.backup.repository} readable, and repeat the command)",
             )
-    standby.report(f"{replica.guest}: its site replica may have changed since the last pull: {reason}")
+        )
+    standby.report(f"{replica.guest}: its site replica shows no write, but cannot be compared: {reason}")
     return replica
+
+
+def _judge_with_peers(standby: Standby, replica: Replica) -> tuple[Replica, str]:
+    """Return the record, and the verdict on its disks. On DRBD the node of the last pull has counted all writes."""
+    verdict = standby.judge_disks(replica)
+    if verdict != DOUBT or not any(mark.counter for mark in replica.marks.values()):
+        return replica, verdict
+    host = standby.host
+    here, online = standby.list_nodes()
+    disks = standby.describe_disks(replica.disks)
+    # First, so that a write meanwhile shows afterwards.
+    own_marks = standby.read_marks(replica)
+    for peer in (NodeAccess(host, here).host_of(node) for node in online if node != here):
+        marks = {target: read_peer_mark(host, peer, disk) for target, disk in disks.items()}
+        verdict = disk_marks.judge_marks(replica.marks, marks, replica.disks)
+        if verdict != DOUBT:
+            return standby.update(replica.guest, marks=own_marks) if verdict == UNSEEN else replica, verdict
+    return replica, DOUBT
 
 
 def compare_due(standby: Standby, replica: Replica) -> Replica:
     """Check a replica, and compare the day's part of it. Raises UserError, CommandError."""
-    host = standby.host
     now = standby.host.wall_clock()
     replica = check(standby, replica)
-    last_at = replica.part_compared_at
-    if not _is_comparable(replica) or not disk_marks.is_part_due(last_at, now) or standby.is_guest(replica):
+    is_due = disk_marks.is_part_due(replica.part_compared_at, now)
+    if not _is_comparable(replica) or not is_due or standby.is_guest(replica):
         return replica
-    own = open_repository(host, standby.backup)
+    own = open_repository(standby.host, standby.backup)
     # The part of a day on which the repository is pruned waits for the next pull.
     with contextlib.suppress(RepositoryLockedError):
-        backup = find_backup(own, replica)
-        for target in sorted(replica.disks.keys() & backup.disks.keys()):
-            pieces = disk_marks.choose_pieces(backup.disks[target], last_at, now)
-            disk = standby.open_disk(replica.disks[target])
-            if not disk_comparison.is_same_disk(host, own, backup, target, disk, pieces=pieces, say=standby.report):
-                return _mend(standby, own, replica, backup, target)
-        compared_at = disk_marks.advance_compared(replica.compared_at, last_at, now)
-        return standby.update(replica.guest, compared_at=compared_at, part_compared_at=now)
+        return _compare_part(standby, own, replica, find_backup(own, replica))
     return standby.find(replica.guest)
+
+
+def _compare_part(standby: Standby, own: Restic, replica: Replica, backup: Backup) -> Replica:
+    """Compare the pieces whose turn has come since the last part."""
+    now = standby.host.wall_clock()
+    last_at = replica.part_compared_at
+    pieces = {target: disk_marks.choose_pieces(size, last_at, now) for target, size in backup.disks.items()}
+    if target := _find_different(standby, own, replica, backup, pieces):
+        return _mend(standby, own, replica, backup, target)
+    compared_at = disk_marks.advance_compared(replica.compared_at, last_at, now)
+    return standby.update(replica.guest, compared_at=compared_at, part_compared_at=now)
+
+
+def _compare_samples(standby: Standby, own: Restic, replica: Replica, backup: Backup) -> Replica:
+    standby.report(f"{replica.guest}: comparing samples of its site replica, as no node has counted its latest writes")
+    files = own.list_files(backup.id)
+    pieces = {target: disk_marks.choose_samples(catalog.find_pieces(files, target)) for target in backup.disks}
+    target = _find_different(standby, own, replica, backup, pieces)
+    return _mend(standby, own, replica, backup, target) if target else replica
+
+
+def _find_different(
+    standby: Standby, own: Restic, replica: Replica, backup: Backup, pieces: Mapping[str, Collection[int]]
+) -> str:
+    """Return the first target whose disk differs from the backup in these pieces; nothing if none does."""
+    host = standby.host
+    for target in sorted(replica.disks.keys() & backup.disks.keys()):
+        disk = standby.open_disk(replica.disks[target])
+        if not disk_comparison.is_same_disk(host, own, backup, target, disk, pieces=pieces[target], say=standby.report):
+            return target
+    return ""
+
+
+def _is_overdue(standby: Standby, replica: Replica) -> bool:
+    return disk_marks.is_overdue(replica.compared_at, standby.host.wall_clock())
 
 
 def _is_comparable(replica: Replica) -> bool:
@@ -106,9 +168,9 @@ def _compare_unless(standby: Standby, replica: Replica, trusted: tuple[str, ...]
     return _compare_all(standby, own, replica, find_backup(own, replica))
 
 
-def find_backup(own: Restic, replica: Replica) -> Backup:
+def find_backup(own: Restic, replica: Replica, *, timeout: float = QUERY_LIMIT) -> Backup:
     """Return the backup that a replica's record names. Raises UserError, CommandError."""
-    for backup in catalog.find_backups(own):
+    for backup in catalog.find_backups(own, timeout=timeout):
         if backup.id == replica.backup:
             made_as = backup.made_as if backup.guest == replica.guest else backup.made_as or backup.guest
             return backup.replace(guest=replica.guest, made_as=made_as)

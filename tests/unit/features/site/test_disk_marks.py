@@ -61,6 +61,36 @@ def test_a_device_shows_writes_and_never_proves_that_there_were_none(mocker, is_
     assert [judge_mark(mark(), each) for each in later] == [UNSEEN, WRITTEN, DOUBT, DOUBT]
 
 
+def test_another_node_tells_the_mark_that_it_would_read_itself_while_drbd_is_connected(mocker):
+    files = {"boot_id": "a\n", "diskseq": "7\n"}
+    mocker.patch.object(
+        disk_writes.held_disks, "find_replicas", return_value={"/dev/null": SimpleNamespace(resource="r0")}
+    )
+
+    def node(files, written, peer_disk="UpToDate"):
+        answers = {
+            "events2": f"exists device name:r0 volume:0 disk:UpToDate written:{written}\n"
+            f"exists peer-device name:r0 volume:0 peer-disk:{peer_disk}\n"
+        }
+        return SimpleNamespace(
+            device_number=lambda _path: (147, 0),
+            exists=lambda _path: True,
+            read=lambda path: files[os.path.basename(path)],
+            run=lambda *words, timeout: SimpleNamespace(out={**files, **answers}[os.path.basename(words[1])]),
+        )
+
+    before = disk_writes.read_mark(node(files, 8), DEVICE)
+    here = node({"boot_id": "b\n", "diskseq": "3\n"}, 0)
+    peers = (node(files, 8), node(files, 12), node({**files, "boot_id": "c\n"}, 8), node(files, 8, "DUnknown"))
+    verdicts = [judge_mark(before, disk_writes.read_peer_mark(here, peer, DEVICE)) for peer in peers]
+    assert verdicts == [UNSEEN, WRITTEN, DOUBT, DOUBT]
+
+
+@pytest.mark.parametrize(("stored", "samples"), [((), {0}), ((5,), {0, 5}), (range(100, 200), {0, 124, 149, 174, 199})])
+def test_samples_are_the_first_piece_and_some_with_data(stored, samples):
+    assert disk_marks.choose_samples(stored) == samples
+
+
 @pytest.mark.parametrize("size", [16 << 20, 4 << 30])
 def test_the_age_is_true_of_every_piece_whatever_days_are_left_out(size):
     chance = random.Random(size)
