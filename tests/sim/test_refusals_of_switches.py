@@ -313,6 +313,18 @@ def test_no_guest_is_stopped_to_go_back_to_a_backup_whose_date_cannot_be_trusted
     assert_refused(world, f"{SWITCH} --at {EARLIER}", "--at cannot trust the date of backup", node="b1")
 
 
+def test_a_backup_that_came_only_after_the_chosen_time_is_named_with_the_last_that_came_before():
+    world = replicated()
+    good = sites.read_replicas(world)["web1"].backup
+    world.skip_time(600)
+    expect(world, "n1", "backup run web1")
+    line = f"{SWITCH} --dry-run --at {sites.format_time(sites.read_backups(world, HOME)[-1][0].at + 60)}"
+    world.skip_time(600)
+    assert "may have set its date" not in expect(world, "b1", line).out
+    expect(world, "b1", "site pull")
+    assert f"may have set its date (--id {good} chooses" in expect(world, "b1", line).out
+
+
 def test_a_guest_whose_writes_cannot_be_counted_is_not_taken_for_shut_down(monkeypatch):
     def count_without_counters(leaving, count=LeavingGuest._count_requests):
         with mock.patch.object(leaving._libvirt, "counters", return_value=None):

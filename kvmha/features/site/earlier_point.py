@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import time
 from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import catalog, differences, stored_disks
 from kvmha.actions.backup_store.repository import open_repository, refuse_unwritable
 from kvmha.actions.backup_store.stored_guest import parse_stored_guest, read_guest_files
+from kvmha.dates import format_local
 from kvmha.errors import UserError
 from kvmha.features.site import pull, replica_checks, replica_files
 from kvmha.features.site.pull_disks import DiskUpdate
@@ -166,9 +166,21 @@ class EarlierPoints:
         refuse_unwritable(self.own)
         for note in self.check_start(replica, backup):
             standby.report(with_subject(guest, note))
-        made_at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(backup.at))
+        made_at = format_local(backup.at)
         standby.report(f"{guest}: goes back to backup {backup.id} of {made_at}; its later data stay in backups")
+        self._report_late_arrival(backup)
         return self.read(backup)
+
+    def _report_late_arrival(self, backup: Backup) -> None:
+        """Say if only the home's clock, which an attacker can set, puts a backup before the time."""
+        if not self._until or backup.pulled_at <= max(self._until):
+            return
+        own = (each for each in self._catalog.of_guest(backup.guest) if each.uuid == backup.uuid)
+        early = [each.id for each in own if 0 < each.pulled_at <= max(self._until) and not each.is_aside]
+        came_at = format_local(backup.pulled_at)
+        problem = f"backup {backup.id} came here only at {came_at}, so an attacker may have set its date"
+        remedy = f"--id {early[-1]} chooses the last that came before the time of --at" if early else ""
+        self._standby.report(about(backup.guest, with_remedy(problem, remedy)))
 
     def _refuse_left_out(self, replica: Replica, backed_up: Set[str]) -> None:
         """Refuse to overwrite a disk that the guest's last backup lacks, or would lack."""
