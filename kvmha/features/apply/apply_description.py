@@ -24,7 +24,7 @@ from kvmha.cluster.description import cluster_yaml, pool_resources
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
 from kvmha.errors import ObjectionsError, UserError
-from kvmha.features.apply import apply_plan, apply_steps, conversion, drbd_ties, host_files
+from kvmha.features.apply import apply_plan, apply_steps, conversion, drbd_ties, host_files, lost_guests
 from kvmha.features.apply.described_definitions import read_definitions
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -150,6 +150,7 @@ def find_refusal(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: Ap
     """
     errors = refuse_check_errors(wanted, options)
     reason = _missing_definitions(wanted, plan) or apply_steps.why_refused(plan, allows_restart=options.allows_restart)
+    reason = reason or ("" if options.is_overridden else _find_lost_guests(host, wanted, plan))
     reason = reason or ("" if options.overrides_check else _find_other_drbd(host, wanted))
     try:
         if plan.converts:
@@ -245,10 +246,12 @@ def _missing_definitions(wanted: WantedCluster, plan: ApplyPlan) -> str | None:
     stored = _definitions_after(wanted, plan)
     guests = definition_changes.find_newly_kept(plan.comparison.to_do())
     missing = [guest.id for guest in guests if definition_changes.kept_domain(guest) not in stored]
-    remedy = advise("kvmha guest add FILE", blanks=["FILE"]) + ", or the field definition in cluster.yaml"
-    return (
-        with_remedy(f"{', '.join(missing)}: the cluster has no definition to start from", remedy) if missing else None
-    )
+    return lost_guests.describe_undefined(wanted.description, missing) if missing else None
+
+
+def _find_lost_guests(host: Host, wanted: WantedCluster, plan: ApplyPlan) -> str:
+    present = [each.id for each in cib.parse(plan.before).primitives()] if plan.is_there else []
+    return lost_guests.describe_lost(host, wanted, present)
 
 
 def _definitions_after(wanted: WantedCluster, plan: ApplyPlan) -> Mapping[str, StoredDefinition]:

@@ -14,6 +14,7 @@ from kvmha.features.apply import (
     apply_description,
     apply_plan,
     apply_steps,
+    lost_guests,
     new_cluster,
     new_cluster_by_ssh,
     quorum_device,
@@ -64,7 +65,9 @@ def _set_up(host: Host, path: str, options: ApplyOptions, certificates: Certific
     hosts = HostPreparation(host, wanted.description, options)
     hosts.refuse_foreign()
     is_new = not any(survey.is_in_use for survey in hosts.surveys.values())
-    if not is_new:
+    if is_new:
+        _refuse_lost_guests(host, wanted, options)
+    else:
         refuse(_membership_errors(hosts, path))
     with hosts.hold_lock():
         certificate_plan = hosts.check(certificates)
@@ -82,6 +85,15 @@ def _set_up(host: Host, path: str, options: ApplyOptions, certificates: Certific
         if options.is_dry_run:
             return SetupResult(plan=plan)
         return apply_and_prove(hosts, wanted)
+
+
+def _refuse_lost_guests(host: Host, wanted: WantedCluster, options: ApplyOptions) -> None:
+    """Raise UserError for guests that a new cluster cannot start, before its hosts are changed."""
+    described = wanted.description
+    if undefined := [guest.name for guest in described.guests if not guest.config and not guest.definition]:
+        raise UserError(lost_guests.describe_undefined(described, undefined))
+    if not options.is_overridden and (reason := lost_guests.describe_lost(host, wanted)):
+        raise UserError(reason)
 
 
 def _prepare_hosts(hosts: HostPreparation, certificate_plan: CertificatePlan) -> None:
