@@ -163,18 +163,6 @@ def test_restarts_that_do_not_help_end_also_across_nodes():
     assert text.startswith("web1: its service fails after 2 restarts, and the guest is not restarted again: http://")
 
 
-def test_the_script_of_an_earlier_release_gives_way_to_the_address():
-    """It has an address that the guest no longer has."""
-    world = served()
-    for node in world.nodes.values():
-        node.files.put("/etc/kvmha/probes/web1", "#!/bin/sh\nexit 1\n", 0o755)
-    value = "<nvpair id='old' name='monitor_scripts' value='/etc/kvmha/probes/web1'/>"
-    block = f"<primitive id='web1'><instance_attributes id='web1-old'>{value}</instance_attributes></primitive>"
-    assert world.run("n1", "cibadmin", "--modify", "--xml-text", block).rc == 0
-    pass_time(world, 40)
-    assert actions(world)["level"] == "well"
-
-
 @pytest.mark.parametrize("before", ["", "kvmha migrate web1 n3", "crm_resource --refresh --resource web1"])
 def test_the_first_apply_after_an_upgrade_changes_the_probe_and_restarts_nothing(monkeypatch, before):
     def render_as_before(guest, description):

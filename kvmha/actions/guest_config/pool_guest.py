@@ -124,7 +124,7 @@ class PoolGuest:
         self._order = f"{_digest((*self._arguments, *sorted(options)))}:{_digest([stamp]) if stamp else ''}"
 
     def _find_ordered_disk(self) -> PoolDisk | None:
-        """Return a disk that keeps the order of the existing guest; those of an older kvmha keep none."""
+        """Return a disk that keeps the order of the existing guest; one that was added or moved keeps none."""
         live = self.store.live
         domain = change.find_guest(live.records, self.name).params.get("domain", "")
         kept = change.read_definitions(live.root).get(domain)
@@ -149,7 +149,7 @@ class PoolGuest:
     def refuse_other_order(self, *, trusts_unknown: bool = False, other: str = "with other arguments") -> None:
         """Refuse a guest that is there already, unless the same order has made it from the source as it is now.
 
-        With ``trusts_unknown`` it may be on disks that do not tell, as an older kvmha has made them.
+        With ``trusts_unknown`` it may be on disks that do not tell, as after a move.
         """
         disk = self._find_ordered_disk()
         if disk is None and trusts_unknown:
