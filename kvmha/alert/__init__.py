@@ -106,14 +106,12 @@ def _make_alert_readable(alert: Alert) -> Alert:
 def make_readable(text: str) -> str:
     """Return a text that can be written anywhere: at most MAX_TEXT_LENGTH letters, no control characters but line ends.
 
-    Pacemaker passes output of programs on, which may not be UTF-8; such bytes are read as Windows-1252.
+    Pacemaker passes output of programs on, which may not be UTF-8; such bytes become U+FFFD.
     """
     return "".join(map(_make_letter_readable, text[:MAX_TEXT_LENGTH]))
 
 
 def _make_letter_readable(letter: str) -> str:
-    if "\udc80" <= letter <= "\udcff":
-        return bytes([ord(letter) - 0xDC00]).decode("cp1252", "replace")
     if "\ud800" <= letter <= "\udfff":
         return "\ufffd"
     return letter if letter in "\n\t" or not (letter < " " or "\x7f" <= letter <= "\x9f") else " "

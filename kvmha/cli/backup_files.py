@@ -85,4 +85,4 @@ def _show(text: str) -> str:
 def _read_key(device: str) -> str:
     if sys.stdin.isatty():
         return getpass.getpass(f"Passphrase of {device} (Enter leaves it closed): ")
-    return sys.stdin.readline().rstrip("\n")
+    return sys.stdin.readline().removeprefix("\ufeff").rstrip("\r\n")

@@ -5,7 +5,6 @@ Invariant: whatever a file says is in the description, or is named in its ``left
 
 from __future__ import annotations
 
-import codecs
 import re
 from typing import TYPE_CHECKING
 
@@ -28,24 +27,6 @@ ANY_DISK = "*"
 AS_THE_SOURCE_SAYS = "as the source says"
 
 UUID = r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
-
-ASIAN_ENCODINGS = {
-    "gbk|gb_?2312|gb18030|(windows-|cp|ms)936.*": "gb18030",
-    "big5|(windows-|cp|ms)950.*": "cp950",
-    "big5-hkscs": "big5hkscs",
-    "shift.jis|sjis|windows-31j|ibm-943.*|(windows-|cp|ms)932.*": "cp932",
-    "euc-kr|ks_c_5601.*|(windows-|cp|ms)949.*": "cp949",
-    "euc-jp": "euc_jp",
-}
-"""Python's names of what Windows means by these. Two bytes of theirs are often a letter of UTF-8 by chance."""
-
-BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-    (codecs.BOM_UTF8, "utf-8-sig"),
-)
 
 
 class SourceError(ValueError):
@@ -208,34 +189,22 @@ def with_boot_order(machine: Machine, keys: Iterable[str]) -> Machine:
     )
 
 
-def decode_text(content: bytes, declaration: str = "") -> str:
-    """Return the text of a file with the line ends of Unix. ``declaration`` is a pattern that finds its encoding.
+def decode_text(content: bytes, declared: str = "") -> str:
+    """Return the text of a file with the line ends of Unix. It is UTF-8 unless it has ``declared`` another encoding.
 
-    An editor may have saved it in another encoding than it names, so a byte-order mark counts first, and then UTF-8
-    that is not valid by chance.
+    Raises SourceError.
     """
-    marked = [name for mark, name in BYTE_ORDER_MARKS if content.startswith(mark)][:1]
-    if not marked and b"\0" in content[:2]:
-        marked = ["utf-16-be" if content[0] == 0 else "utf-16-le"]
-    named = re.search(declaration, content.decode("latin-1"), re.I | re.M) if declaration else None
-    for encoding in marked or _list_encodings(content, named[1] if named else "cp1252"):
-        try:
-            return re.sub(r"\r+\n?", "\n", content.decode(encoding)).lstrip("\ufeff").rstrip("\0\x1a")
-        except LookupError:
-            raise SourceError(f"unknown encoding: {encoding} (save the file as UTF-8)") from None
-        except ValueError:
-            continue
-    raise SourceError("not text in a known encoding (save the file as UTF-8)")
-
-
-def _list_encodings(content: bytes, named: str) -> tuple[str, ...]:
-    # Python 3.15 has deprecated names of encodings that are not ASCII.
-    named = named.encode("ascii", "replace").decode()
-    asian = next((name for names, name in ASIAN_ENCODINGS.items() if re.fullmatch(names, named, re.I)), "")
-    # In UTF-8 the signs of these languages have three bytes.
-    if asian and not re.search(rb"[\xe3-\xef][\x80-\xbf]{2}", content):
-        return asian, "utf-8", "cp1252"
-    return "utf-8", asian or re.sub(r"(?i)^windows-([0-9]+).*", r"cp\1", named), "cp1252"
+    remedy = "save the file as UTF-8" + (", and name that as its encoding" if declared else "")
+    if b"\0" in content[:4]:
+        raise SourceError(f"UTF-16, or no text ({remedy})")
+    try:
+        text = content.decode(declared or "utf-8")
+    except UnicodeDecodeError as error:
+        line = content.count(b"\n", 0, error.start) + 1
+        raise SourceError(f"line {line}: not {declared or 'UTF-8'} ({remedy})") from None
+    except (LookupError, ValueError):
+        raise SourceError(f"unknown encoding: {declared} ({remedy})") from None
+    return re.sub(r"\r+\n?", "\n", text).lstrip("\ufeff").rstrip("\0\x1a")
 
 
 def printable(text: str) -> str:

@@ -49,7 +49,10 @@ def parse_channels(text: str) -> Channels:
             continue
         setting = parts[0]
         value = parts[-1].strip() if len(parts) > 1 else ""
-        if setting == "mail" and is_address(value):
+        if "\ufffd" in value:
+            problem = f"{CONFIGURATION}:{number}: not UTF-8 (save the file as UTF-8)"
+            channels = channels.replace(mistakes=(*channels.mistakes, problem))
+        elif setting == "mail" and is_address(value):
             channels = channels.replace(mail=(*channels.mail, value))
         elif setting == "webhook" and is_url(value):
             channels = channels.replace(webhooks=(*channels.webhooks, value))

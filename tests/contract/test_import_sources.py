@@ -86,7 +86,10 @@ def make_backup(folder, raw, name):
 
 
 def make_export(folder, raw):
-    files = {"new1.ovf": SMALL_OVF.encode("utf-16"), "new1.vmdk": to_vmdk(raw, folder / "new1.vmdk").read_bytes()}
+    files = {
+        "new1.ovf": SMALL_OVF.replace("UTF-8", "UTF-16").encode("utf-16"),
+        "new1.vmdk": to_vmdk(raw, folder / "new1.vmdk").read_bytes(),
+    }
     (folder / "new1.ovf").write_bytes(files["new1.ovf"])
     (folder / "new1.mf").write_text(format_manifest(files).replace("\n", "\r\n"), encoding="utf-8-sig")
     return folder
@@ -203,7 +206,6 @@ def test_an_image_whose_tables_are_cut_off_is_not_taken_for_empty(folder, raw):
     ("named", "own", "encoding"),
     [
         ("CentOS 7 64 位.vmdk", "CentOS 7 64 位.vmdk", "GBK"),
-        ("CentOS 7 64 位.vmdk", os.fsdecode("CentOS 7 64 位.vmdk".encode("gbk")), "GBK"),
         ("Büro.vmdk", "Bu\u0308ro.vmdk", "UTF-8"),
         ("NEW1.vmdk", "new1.vmdk", "UTF-8"),
         ("{folder}/a.vmdk", "a.vmdk", "UTF-8"),
@@ -211,7 +213,7 @@ def test_an_image_whose_tables_are_cut_off_is_not_taken_for_empty(folder, raw):
         ("/vmfs/volumes/5f1a-22/guest/a.vmdk", "a.vmdk", "UTF-8"),
         ("D:\\VMs\\Guest\\a.vmdk", "a.vmdk", "windows-1252"),
     ],
-    ids=range(8),
+    ids=range(7),
 )
 def test_a_disk_in_the_guests_folder_is_found_by_the_name_that_its_old_host_had(folder, raw, named, own, encoding):
     make_vmx(folder, raw, "monolithicSparse")
@@ -220,6 +222,13 @@ def test_a_disk_in_the_guests_folder_is_found_by_the_name_that_its_old_host_had(
     (folder / "new1.vmx").write_bytes(text.encode(encoding))
     with opened(folder) as source:
         assert (source.disks["scsi0:0"].size, bool(source.query_stamp())) == (8 * MIB, True)
+
+
+def test_a_disk_whose_name_was_unpacked_in_another_encoding_is_to_be_renamed(folder, raw):
+    make_vmx(folder, raw, "monolithicSparse")
+    (folder / "new1.vmdk").rename(folder / os.fsdecode("位.vmdk".encode("gbk")))
+    (folder / "new1.vmx").write_bytes(VMX.replace("new1.vmdk", "位.vmdk").replace("UTF-8", "GBK").encode("gbk"))
+    assert_refused(folder, "if its name was unpacked in another encoding")
 
 
 @pytest.mark.parametrize(

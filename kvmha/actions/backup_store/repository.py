@@ -178,6 +178,8 @@ def _read_environment(host: Host, path: str) -> dict[str, str]:
                 f"{path}:{number}: {name}: not one value (write one variable on each line, and put a value with "
                 "spaces in quotes)"
             )
+        if "\ufffd" in found[1]:
+            raise UserError(f"{path}:{number}: {name}: not UTF-8 (save the file as UTF-8)")
         environment[name] = " ".join(
             re.sub(WORD_PART, _unquote, word) for word in re.findall(f"(?:{WORD_PART})+", found[1])
         )

@@ -69,6 +69,8 @@ def read_preconditions(host: Host) -> Preconditions:
                 f"{CONFIGURATION_FILE}:{number}: invalid setting: {line.strip()} "
                 "(expected window, backup-command, backup-file or backup-age, and a value)"
             )
+        if "\ufffd" in line:
+            raise UserError(f"{CONFIGURATION_FILE}:{number}: not UTF-8 (save the file as UTF-8)")
         values[name] = fields[1].strip()
     return override(Preconditions(), prefix=f"{CONFIGURATION_FILE}: ", **values)
 

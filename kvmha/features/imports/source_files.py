@@ -44,9 +44,6 @@ MOST_TEXT = 4 << 20
 
 MOST_MEMBERS = 1000
 
-NAME_ENCODINGS = ("gb18030", "cp950", "cp932", "cp949", "cp1252", "cp1250", "cp1251", "cp850", "cp866")
-"""Those in which an archive of Windows may have had the names of its files."""
-
 LIST_FOLDER = 'cd "$0" && stat -c "%s %Y %F/%n" ./*'
 """ESXi's BusyBox knows these formats too."""
 
@@ -87,6 +84,9 @@ class Folder(abc.ABC):
         file = self._find(plain)
         if file is None and len(alike := [own for own in self.list_names() if _is_same_name(plain, own)]) == 1:
             file = self._find(alike[0])
+        if file is None and not plain.isascii():
+            remedy = "rename it to that if its name was unpacked in another encoding than UTF-8"
+            raise SourceError(f"{name}: no such file (expected it with the guest's other files; {remedy})")
         if file is None:
             raise SourceError(f"{name}: no such file (expected it with the guest's other files)")
         return file
@@ -118,14 +118,8 @@ def _is_outside(name: str) -> bool:
 
 
 def _is_same_name(named: str, own: str) -> bool:
-    """Tell whether two names are one for Windows or macOS, or differ only in their encoding."""
-    if unicodedata.normalize("NFC", named).lower() == unicodedata.normalize("NFC", own).lower():
-        return True
-    return not named.isascii() and any(
-        os.fsencode(one).decode(encoding, "replace") == other
-        for encoding in NAME_ENCODINGS
-        for one, other in ((own, named), (named, own))
-    )
+    """Tell whether two names are one for Windows or macOS."""
+    return unicodedata.normalize("NFC", named).lower() == unicodedata.normalize("NFC", own).lower()
 
 
 def _outside(name: str) -> SourceError:

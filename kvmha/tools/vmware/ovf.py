@@ -5,7 +5,9 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
-from xml.etree import ElementTree
+from xml.etree.ElementTree import Element
+
+from lxml import etree
 
 from kvmha.policy.foreign_machine import (
     AS_THE_SOURCE_SAYS,
@@ -22,6 +24,7 @@ from kvmha.policy.foreign_machine import (
     parse_boolean,
     parse_mac,
     parse_number,
+    printable,
     with_boot_order,
 )
 from kvmha.record import Record
@@ -29,9 +32,7 @@ from kvmha.tools.vmware import virtualbox, vmx
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
-    from xml.etree.ElementTree import Element
-
-ENCODING = r"""<\?xml[^>]*encoding\s*=\s*["']([\w-]+)"""
+    from typing import Any
 
 PROCESSOR = "3"
 MEMORY = "4"
@@ -183,23 +184,29 @@ def parse_manifest(content: bytes) -> dict[str, tuple[str, str]]:
 
 def _parse_tree(content: bytes) -> Element:
     """Return the document without its name spaces, which every program writes in its own way."""
-    text = decode_text(content, ENCODING).strip()
-    if "<!DOCTYPE" in text:
+    parser = etree.XMLParser(resolve_entities=False, no_network=True, remove_comments=True, remove_pis=True)
+    try:
+        root: Any = etree.fromstring(content.lstrip(), parser)
+    except etree.XMLSyntaxError as error:
+        expected = "an OVF descriptor, in the encoding that its first line names"
+        raise SourceError(f"not XML: {printable(' '.join(error.msg.split()))} (expected {expected})") from None
+    if root.getroottree().docinfo.doctype:
         raise SourceError(
             "DOCTYPE: not allowed, as it could refer to other files (expected an OVF descriptor without one)"
         )
-    try:
-        root = ElementTree.fromstring(text)
-    except (ElementTree.ParseError, ValueError) as error:
-        raise SourceError(f"not XML: {error} (expected an OVF descriptor)") from None
-    for element in root.iter():
-        element.tag = element.tag.rpartition("}")[2]
-        element.attrib = {name.rpartition("}")[2]: value for name, value in element.attrib.items()}
-        # OVF 0.9 has the kind of a section in xsi:type.
-        if element.tag in ("Section", "Content") and element.get("type"):
-            element.tag = element.get("type", "").rpartition(":")[2].removesuffix("_Type")
-        element.tag = "InstanceID" if element.tag == "InstanceId" else element.tag
-    return root
+    return _without_name_spaces(root)
+
+
+def _without_name_spaces(element: Element) -> Element:
+    attributes = {name.rpartition("}")[2]: value for name, value in element.items()}
+    tag = element.tag.rpartition("}")[2]
+    # OVF 0.9 has the kind of a section in xsi:type.
+    if tag in ("Section", "Content") and attributes.get("type"):
+        tag = attributes["type"].rpartition(":")[2].removesuffix("_Type")
+    plain = Element("InstanceID" if tag == "InstanceId" else tag, attributes)
+    plain.text = element.text
+    plain.extend([_without_name_spaces(child) for child in element])
+    return plain
 
 
 def _read_files(envelope: Element) -> dict[str, PackageFile]:
@@ -251,7 +258,7 @@ def _choose_items(envelope: Element, hardware: Element, machine: Machine) -> tup
         key = f"{_text(item, 'ResourceType')} {_text(item, 'InstanceID') or f'#{number}'}"
         if key in items and not wanted:
             key = f"#{number}"
-        items.setdefault(key, ElementTree.Element("Item"))[:0] = list(item)
+        items.setdefault(key, Element("Item"))[:0] = list(item)
     others = [
         f"the configuration {each.get('id')} ({chosen[0]} is taken)"
         for each in offered

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 
-from kvmha.policy.foreign_machine import SourceError, decode_text
+from kvmha.policy.foreign_machine import SourceError
 from kvmha.record import Record
 from kvmha.tools.vmware.vmdk_header import MAGIC as MAGIC
 from kvmha.tools.vmware.vmdk_header import SECTOR
-from kvmha.tools.vmware.vmx import ENCODING
+from kvmha.tools.vmware.vmx import decode_settings
 
 FLAT = "FLAT"
 SPARSE = "SPARSE"
@@ -55,7 +55,7 @@ def find_directory_end(head: bytes) -> int:
 
 def parse_descriptor(content: bytes) -> tuple[Extent, ...]:
     """Return the extents that a descriptor names. Raises SourceError."""
-    text = decode_text(content, ENCODING)
+    text = decode_settings(content)
     extents = []
     _refuse_dependence(text)
     for line in map(str.strip, text.split("\n")):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from typing import TYPE_CHECKING
 
@@ -27,7 +28,7 @@ from kvmha.policy.foreign_machine import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-ENCODING = r'^\s*\.?encoding\s*=\s*"?([\w-]+)'
+ENCODING = re.compile(rb'(?:^|[\r\n])[ \t]*\.?encoding\s*=\s*"?([\w-]+)', re.IGNORECASE)
 
 NO_VTPM = "VMware does not export a vTPM's state (switch off BitLocker and the like, and remove the vTPM)"
 
@@ -44,13 +45,21 @@ SWAPS_UUID = 13
 """From this version of the hardware on, a guest reads the first three parts of its UUID with their low bytes first."""
 
 
+def decode_settings(content: bytes) -> str:
+    """Return the text of a VMX file or a VMDK's descriptor, in the encoding that it declares. Raises SourceError."""
+    # An editor that writes a byte-order mark leaves the old declaration.
+    declared = None if content.startswith(codecs.BOM_UTF8) else ENCODING.search(content)
+    # VMware has ICU's names, such as windows-949-2000, of which Python knows only the number.
+    return decode_text(content, re.sub(r"(?i)^windows-([0-9]+).*", r"cp\1", declared[1].decode()) if declared else "")
+
+
 class _Keys:
     """The settings of a file by their keys in small letters; those that are not taken are left out."""
 
     def __init__(self, content: bytes) -> None:
         self.values: dict[str, str] = {}
         self._spelled: dict[str, str] = {}
-        for number, line in enumerate(map(str.strip, decode_text(content, ENCODING).split("\n")), 1):
+        for number, line in enumerate(map(str.strip, decode_settings(content).split("\n")), 1):
             if not line or line.startswith("#"):
                 continue
             pair = re.fullmatch(r'([^\s="]+)\s*=\s*(?:"([^"]*)"|([^\s"#]*))\s*(#.*)?', line)

@@ -263,11 +263,19 @@ def test_a_byte_order_mark_does_not_cost_the_first_line(host):
     assert "UTF-16" in alert_conf.read_channels(host).mistakes[0]
 
 
+def test_only_a_value_that_is_not_utf_8_is_lost(host):
+    text = "mail ops@example.org # für alle\nwebhook https://example.org/grün\n"
+    host.files[alert_conf.CONFIGURATION] = text.encode("latin-1")
+    channels = alert_conf.read_channels(host)
+    assert (channels.mail, channels.webhooks) == (("ops@example.org",), ())
+    assert channels.mistakes == (f"{alert_conf.CONFIGURATION}:2: not UTF-8 (save the file as UTF-8)",)
+
+
 @pytest.mark.parametrize(
     ("text", "want"),
     [
-        (b"B\xfcro kaputt".decode("utf-8", "surrogateescape"), "Büro kaputt"),
-        (b"B\xc3\xbcro f\xfcr 5 \x80".decode("utf-8", "surrogateescape"), "Büro für 5 €"),
+        (b"B\xfcro kaputt".decode("utf-8", "surrogateescape"), "B\ufffdro kaputt"),
+        (b"B\xc3\xbcro f\xfcr 5 \x80".decode("utf-8", "surrogateescape"), "Büro f\ufffdr 5 \ufffd"),
         ("lone \ud800", "lone \ufffd"),
         ("nul\0byte\x1b[31m", "nul byte [31m"),
     ],

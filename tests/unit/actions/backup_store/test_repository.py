@@ -49,6 +49,13 @@ def test_what_is_not_one_value_is_refused(line):
         _read_environment(host, "/env")
 
 
+def test_a_value_that_is_not_utf_8_is_refused_and_such_a_comment_is_not():
+    host = FakeHost()
+    host.files["/env"] = "# für S3\nA=b # schön\nKEY=grün\n".encode("latin-1")
+    with pytest.raises(UserError, match="/env:3: KEY: not UTF-8"):
+        _read_environment(host, "/env")
+
+
 def test_a_line_that_is_none_is_named_without_its_text():
     host = FakeHost()
     host.files["/env"] = b"\nAWS_SECRET_ACCESS_KEY: geheim\n"

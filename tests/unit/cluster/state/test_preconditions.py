@@ -107,3 +107,10 @@ def test_a_cluster_that_makes_backups_says_itself_whether_they_are_fresh():
     found = preconditions.check_backup(Host(), Preconditions(backup_command="true"), none)
     assert found.is_fresh is False
     assert "web1: no backup" in found.said
+
+
+def test_a_value_that_is_not_utf_8_is_refused():
+    host = FakeHost()
+    host.files[preconditions.CONFIGURATION_FILE] = "# für alle\nbackup-file /srv/büro\n".encode("latin-1")
+    with pytest.raises(UserError, match=":2: not UTF-8"):
+        preconditions.read_preconditions(host)

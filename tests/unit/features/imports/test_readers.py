@@ -210,32 +210,37 @@ def test_what_is_not_known_is_named(kind, old, new):
 
 @pytest.mark.parametrize("kind", list(READERS))
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-16-le", "utf-32", "cp1252"])
-def test_a_file_is_read_however_it_was_saved(kind, line_end, encoding):
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_a_file_is_read_with_any_line_ends_and_a_byte_order_mark(kind, line_end, encoding):
     parse = READERS[kind][0]
     text = READERS[kind][1].replace("new1", "Büro")
     machine = parse(text.replace("\n", line_end).encode(encoding))
     assert (machine.name, machine) == ("Büro", parse(text.encode()))
 
 
-@pytest.mark.parametrize("kind", ["vmx", "ovf"])
 @pytest.mark.parametrize(
-    ("name", "named", "encoding"),
-    [("会計", "Shift_JIS", "shift_jis"), ("①号", "Shift_JIS", "cp932"), ("CentOS 7 64 位", "GBK", "gbk"),
-     ("会计", "GBK", "utf-8"), ("회계", "windows-949-2000", "cp949"), ("會計", "Big5", "big5"),
-     ("Учёт", "windows-1251", "cp1251"), ("Büro", "windows-1252", "utf-8")],
+    ("kind", "name", "named", "encoding"),
+    [("vmx", "会計", "Shift_JIS", "shift_jis"), ("vmx", "CentOS 64 位", "GBK", "gbk"), ("vmx", "會計", "Big5", "big5"),
+     ("vmx", "회계", "windows-949-2000", "cp949"), ("vmx", "Учёт", "windows-1251", "cp1251"),
+     ("vmx", "Büro", "windows-1252", "cp1252"), ("vmx", "Büro", "windows-1252", "utf-8-sig"),
+     ("ovf", "Büro", "ISO-8859-1", "latin-1"), ("ovf", "Büro", "UTF-16", "utf-16"), ("ovf", "位", "GBK", "gbk")],
 )  # fmt: skip
-def test_the_encoding_that_a_file_names_counts_unless_an_editor_has_changed_it(kind, name, named, encoding):
+def test_a_file_is_read_in_the_encoding_that_it_declares(kind, name, named, encoding):
     text = READERS[kind][1].replace("new1", name).replace("UTF-8", named)
     assert READERS[kind][0](text.encode(encoding)).name == name
 
 
-@pytest.mark.parametrize("kind", ["vmx", "ovf"])
-@pytest.mark.parametrize("named", ["cp125ÿ1", "ÿ-8"])
-def test_a_damaged_name_of_an_encoding_is_refused(kind, named):
+@pytest.mark.parametrize(
+    ("kind", "named", "encoding", "cause"),
+    [("vmx", "UTF-8", "cp1252", r"line \d+: not UTF-8"), ("conf", "", "cp1252", r"line \d+: not UTF-8"),
+     ("vmx", "UTF-8", "utf-16", "UTF-16"), ("conf", "", "utf-16-be", "UTF-16"),
+     ("vmx", "cp125", "cp1252", "unknown encoding: cp125"), ("vmx", "hex", "utf-8", "unknown encoding: hex"),
+     ("ovf", "UTF-8", "cp1252", "encoding"), ("ovf", "cp125", "cp1252", "cp125")],
+)  # fmt: skip
+def test_a_file_in_another_encoding_is_refused_with_the_cause(kind, named, encoding, cause):
     text = READERS[kind][1].replace("new1", "Büro").replace("UTF-8", named)
-    with pytest.raises(SourceError, match=re.escape(f"unknown encoding: {named.replace('ÿ', '?')}")):
-        READERS[kind][0](text.encode("cp1252"))
+    with pytest.raises(SourceError, match=cause):
+        READERS[kind][0](text.encode(encoding))
 
 
 def test_each_item_that_names_an_empty_disk_gets_one_of_the_size_of_a_property():
