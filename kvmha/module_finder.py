@@ -1,4 +1,4 @@
-"""Find kvmha's own modules for an agent, which spends a third of its time on imports.
+"""Find modules for an agent, which spends a third of its time on imports: kvmha's own, and libraries on demand.
 
 Python lists every folder of a package and tries several file names for each module. Ours are source files, each with
 one known name. Python's own loader still reads them, and Python still searches for whatever is not found here.
@@ -17,6 +17,8 @@ else:
     # The same classes; to import importlib would cost more than this module saves.
     ModuleSpec = type(__spec__)
     SourceFileLoader = type(__spec__.loader)
+
+_has_libraries = False
 
 
 class ModuleFinder:
@@ -40,3 +42,17 @@ class ModuleFinder:
 def install() -> None:
     """Use the finder for all later imports of this process."""
     sys.meta_path.insert(0, ModuleFinder())
+
+
+def add_libraries() -> None:
+    """Let an agent, which starts with -S, find libraries from now on: the system's, or pip's."""
+    global _has_libraries
+    if _has_libraries or not sys.flags.no_site:
+        return
+    import os
+    import site
+
+    site.main()
+    # The agents' library is a link into the folder where pip has put its other packages too.
+    sys.path.append(os.path.dirname(os.path.realpath(os.path.dirname(__file__))))
+    _has_libraries = True

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-import site
 import sys
 
-from kvmha import alert
+from kvmha import alert, module_finder
 from kvmha.alert import Alert
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
@@ -89,9 +88,7 @@ def query_reason(host: Host, environ: Mapping[str, str]) -> str:
 
     Pacemaker passes it to no alert agent (lrmd_send_resource_alert), and keeps it in the CIB.
     """
-    if sys.flags.no_site:
-        # The agent starts without the folder that has lxml.
-        site.main()
+    module_finder.add_libraries()
     event = tuple(environ.get(f"CRM_alert_{name}") for name in ("node", "rsc", "task", "interval", "rc"))
     with contextlib.suppress(CommandError, UserError, ValueError, ImportError):
         from kvmha.tools.pacemaker import cib

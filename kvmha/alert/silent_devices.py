@@ -6,10 +6,9 @@ Silence is a hint and no proof, as a firewall may let only a device's own protoc
 from __future__ import annotations
 
 import functools
-import site
-import sys
 from typing import TYPE_CHECKING
 
+from kvmha import module_finder
 from kvmha.host import CommandTimeout
 from kvmha.tools.network import service_probe
 
@@ -29,8 +28,7 @@ ANSWER_S = 1.5
 
 def gather_facts(host: Host) -> Facts:
     """Return the cluster's configuration, and load lxml only for that. Raises CommandError, UserError, ImportError."""
-    if sys.flags.no_site:
-        site.main()
+    module_finder.add_libraries()
     from kvmha.cluster.state import fence_trials
 
     return fence_trials.gather_facts(host)

@@ -18,7 +18,7 @@ from kvmha.nodes import relayed_messages
 from kvmha.policy import run_state
 from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
-from kvmha.tools.domain import boot_order, differences, next_start
+from kvmha.tools.domain import boot_order, differences, editor, next_start
 
 if TYPE_CHECKING:
     import argparse
@@ -125,7 +125,8 @@ def print_log(args: argparse.Namespace, host: Host) -> int:
 
 def _changed_lines(old: str, new: str) -> list[str]:
     """Return the lines that differ, with - for the old ones and + for the new ones; of many, what they change."""
-    diff = difflib.unified_diff(old.splitlines(), new.splitlines(), lineterm="", n=0)
+    before, after = (editor.respell(xml).splitlines() for xml in (old, new))
+    diff = difflib.unified_diff(before, after, lineterm="", n=0)
     lines = [line for line in list(diff)[2:] if not line.startswith("@@")]
     if len(lines) <= MOST_LINES:
         return lines

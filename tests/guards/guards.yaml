@@ -2583,8 +2583,8 @@ returning-node-wins:
 screen-of-copy:
   harm: every user of a node can type into the screen of a clone
   file: tools/domain/new_machine.py
-  text: 'without_listeners(text.text)'
-  instead: 'text.text'
+  text: 'without_listeners(editor.xml)'
+  instead: 'editor.xml'
   tests:
     - unit/tools/domain/test_screens.py
 
@@ -2819,6 +2819,14 @@ addresses-inherited:
   instead: 'known = _let_libvirt_choose(host, known, "")'
   tests:
     - sim/test_addresses.py::test_the_first_change_of_a_guest_without_addresses_moves_nothing
+
+definition-spelled-otherwise:
+  harm: after an upgrade, cluster apply takes each guest's unchanged file for a new definition
+  file: actions/admission/definition.py
+  text: 'known if editor.is_same(text, known) else text'
+  instead: 'text'
+  tests:
+    - unit/tools/domain/test_editor.py::test_a_file_that_0_4_has_completed_is_no_change
 
 stand-in-without-disks:
   harm: whoever deletes a left stand-in with its storage deletes the disks of a guest

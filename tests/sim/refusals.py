@@ -91,7 +91,7 @@ def replace_by_namesake(world, name):
 
 def edit_definition(world, name, old, new):
     """Replace a text in a guest's definition at n1's site; a guest that runs keeps what it has."""
-    xml = world.kvmha("n1", f"guest show {name} --xml", rc=0).out
+    xml = world.kvmha("n1", f"guest show {name} --xml", rc=0).out.replace('"', "'")
     assert old in xml, xml
     world.nodes["n1"].files.put("/root/edited.xml", xml.replace(old, new))
     world.kvmha("n1", f"guest edit {name} /root/edited.xml --override", rc=0)
@@ -133,8 +133,9 @@ def edit_stored(world, name, old, new):
 
     def edit(root):
         stored = guest_definitions.read(root)
-        assert old in stored[name].xml
-        changed = stored[name].replace(xml=stored[name].xml.replace(old, new))
+        xml = stored[name].xml.replace('"', "'")
+        assert old in xml
+        changed = stored[name].replace(xml=xml.replace(old, new))
         guest_definitions.write(root, {**stored, name: changed})
 
     edit_cib(world, edit)

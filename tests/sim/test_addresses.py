@@ -179,7 +179,8 @@ def test_the_first_change_of_a_guest_without_addresses_moves_nothing(is_stopped)
     if is_stopped:
         world.guests.allow("gw", END)
         run(world, "guest stop gw")
-    world.nodes["n1"].files.put("/root/less.xml", stored(world).xml.replace(CARD.format(1), ""))
+    less = stored(world).xml.replace('"', "'").replace(CARD.format(1), "")
+    world.nodes["n1"].files.put("/root/less.xml", less)
     run(world, "guest edit gw /root/less.xml")
     assert slots(parse_tree(stored(world).xml)) == before
 

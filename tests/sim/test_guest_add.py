@@ -67,7 +67,7 @@ def test_a_guest_comes_in_one_transaction_and_goes_with_its_definition_in_a_file
         moved = stored["new1"].replace(xml=stored["new1"].xml.replace(f"{disk}qcow2", f"{disk}snapshot"))
         edit_cib(world, lambda root: guest_definitions.write(root, {**stored, "new1": moved}))
     assert f"new1: removed; its definition is in {path}" in removal.done.out
-    assert (files.get(path).mode, b"passwd='secret1'" in files.read(path), b"new1.snapshot" in files.read(path)) == (
+    assert (files.get(path).mode, b'passwd="secret1"' in files.read(path), b"new1.snapshot" in files.read(path)) == (
         0o600,
         True,
         True,

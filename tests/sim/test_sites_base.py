@@ -38,7 +38,7 @@ def has_stray(world, node, path, image_format="qcow2"):
 
 
 def edit_at_home(world, *replacements):
-    xml = world.kvmha("n1", "guest show web1 --xml").out
+    xml = world.kvmha("n1", "guest show web1 --xml").out.replace('"', "'")
     for old, new in replacements:
         assert old in xml
         xml = xml.replace(old, new)

@@ -345,7 +345,7 @@ def test_every_hot_resource_is_known(checkout: Path) -> None:
         pytest.param("lab/nodes.py", "import os\nos.killpg(1, 9)", "only kvmha.host starts and signals", id="kill"),
         pytest.param("lab/nodes.py", "from os import execv", "only kvmha.host starts and signals", id="from-os"),
         pytest.param("cli/status.py", "import libvirt", "only kvmha.tools.libvirt.connection and", id="libvirt"),
-        pytest.param("cli/status.py", "from lxml import etree", "only kvmha.tools.pacemaker.cib may", id="lxml"),
+        pytest.param("cli/status.py", "from lxml import etree", "only kvmha.tools.domain.editor and", id="lxml"),
         pytest.param("attic/box.py", "import kvmha.host", "give the room attic its place", id="unknown-room"),
         pytest.param("lab/nodes.py", "from .plan import Plan", "write the whole name", id="relative"),
         pytest.param("__init__.py", "import kvmha.host", "the package itself imports nothing", id="package"),

@@ -15,6 +15,7 @@ import shlex
 import subprocess
 from xml.etree import ElementTree
 
+from kvmha.tools.domain.editor import respell
 from kvmha.tools.domain.memory import parse_memory
 from tests.lab.small_guests import BOOT_SECTOR, diskless_definition
 from tests.zoo.animals import FOLDER, NAMED_LATER, SAME_STICK
@@ -129,7 +130,7 @@ class Keeper(Copies, Devices, Restores):
         self.kvmha("guest", "set", self.name, f"memory={self.memory_mib}", "backup.every=2h")
         before = self.stored
         self.stored = self.show()
-        assert all("emory" in line for line in set(before.splitlines()) ^ set(self.stored.splitlines()))
+        assert all("emory" in line for line in set(respell(before).splitlines()) ^ set(self.stored.splitlines()))
         assert "every: 2h, freeze: no" in self.kvmha("cluster", "show").out
 
     def edit(self):

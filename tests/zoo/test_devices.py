@@ -79,7 +79,11 @@ def test_no_change_of_a_device_moves_another(node, gate, machine, is_older, monk
         assert "next start" not in kvmha(node, "disk", "add", gate, "8M")
     before = running(node)
     assert ("<address" in kvmha(node, "guest", "show", gate, "--xml")) != is_older
-    lines = kvmha(node, "guest", "show", gate, "--xml").replace(CARD.format(1).partition("\n")[0], "<gone>")
+    lines = (
+        kvmha(node, "guest", "show", gate, "--xml")
+        .replace('"', "'")
+        .replace(CARD.format(1).partition("\n")[0], "<gone>")
+    )
     (node.folder / "less.xml").write_text(lines[: lines.index("<gone>")] + lines.partition("</interface>")[2])
     kvmha(node, "guest", "edit", gate, f"{FOLDER}/less.xml")
     kvmha(node, "guest", "restart", gate)

@@ -16,8 +16,7 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.domain import graphics_passwords, parse_identity, parse_tree
-from kvmha.tools.domain import text as domain_text
+from kvmha.tools.domain import QEMU_ARGUMENTS, completion, editor, graphics_passwords, parse_identity, parse_tree
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.domain.new_machine import MAC_PREFIX
@@ -69,7 +68,7 @@ def check_encoding(text: str, source: str) -> str:
 def parse(xml: str, source: str) -> Definition:
     """Return a checked definition; error messages call it ``source``. Raises UserError."""
     # The text is UTF-8 by now, whatever encoding its first line had named.
-    xml = domain_text.without_declaration(xml)
+    xml = editor.without_declaration(xml)
     try:
         identity = parse_identity(xml.encode())
         memory = parse_memory(xml)
@@ -103,21 +102,23 @@ def resource_name(domain: str) -> str:
 def complete(host: Host, xml: str, known: str = "") -> tuple[str, tuple[str, ...]]:
     """Return a definition with what libvirt would invent again at every start, and a note on each such thing.
 
-    It comes from ``known``, an earlier definition of the guest, as far as that has it. Addresses get no note.
+    It comes from ``known``, an earlier definition of the guest, as far as that has it. Addresses get no note. If it
+    is only spelled otherwise, it is ``known`` itself: revisions and the digests of cluster apply go by the text.
     """
-    text, notes = domain_text.complete(
+    text, notes = completion.complete(
         xml,
-        domain_text.read_identity(known) if known else domain_text.Identity(),
+        completion.read_identity(known) if known else completion.Identity(),
         uuid=lambda: str(uuid.uuid4()),
         mac=lambda: ":".join((MAC_PREFIX, *(f"{byte:02x}" for byte in secrets.token_bytes(3)))),
         machine=lambda: _exact_machine_type(host, xml),
     )
-    return device_addresses.keep(host, text, known), notes
+    text = device_addresses.keep(host, text, known)
+    return known if editor.is_same(text, known) else text, notes
 
 
 def is_same(host: Host, xml: str, known: StoredDefinition) -> bool:
     """Tell whether a definition, once completed, is the one that the cluster keeps."""
-    text, passwords = graphics_passwords.take_out(domain_text.without_declaration(xml))
+    text, passwords = graphics_passwords.take_out(editor.without_declaration(xml))
     return (complete(host, text, known.xml)[0], passwords) == (known.xml, dict(known.passwords))
 
 
@@ -137,8 +138,9 @@ def autostart_error(name: str, node: str) -> str:
 
 def find_readable_secrets(xml: str) -> tuple[str, ...]:
     """Return the parts of a definition that often hold passwords, which everybody who reads the configuration sees."""
-    text = domain_text.DomainText(xml)
-    return tuple(path for path in ("qemu:commandline", "sysinfo") if text.find(path))
+    domain = parse_tree(xml)
+    paths = {"qemu:commandline": QEMU_ARGUMENTS.rpartition("/")[0], "sysinfo": "sysinfo"}
+    return tuple(name for name, path in paths.items() if domain.find(path) is not None)
 
 
 def list_uuids(stored: Mapping[str, StoredDefinition]) -> dict[str, str]:

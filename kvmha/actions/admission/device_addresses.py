@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.admission import libvirt_access
 from kvmha.host import CommandError
 from kvmha.remedy import advise, with_remedy
-from kvmha.tools.domain import addresses, disk_order, parse_identity, stand_in
+from kvmha.tools.domain import addresses, disk_order, editor, parse_identity, stand_in
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.qemu import qemu_process
 
@@ -34,13 +34,13 @@ def keep(host: Host, xml: str, known: str) -> str:
 
     An unchanged definition stays as it is, also without addresses.
     """
-    if xml == known:
+    if editor.is_same(xml, known):
         return xml
     xml = addresses.drop_stale(xml, known)
     if addresses.is_complete(xml):
         return xml
     xml = addresses.inherit(xml, known)
-    if xml == known or addresses.is_complete(xml):
+    if editor.is_same(xml, known) or addresses.is_complete(xml):
         return xml
     guest = parse_identity(xml.encode())
     running = read_running(host, guest) or (_query_running(host, guest) if known else "")

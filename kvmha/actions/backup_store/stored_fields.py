@@ -15,6 +15,7 @@ from kvmha.errors import UserError
 from kvmha.policy.timing.operations import STOP_FLOOR, STOP_RESERVE_S, STOP_SLACK_S
 from kvmha.record import Record
 from kvmha.resources.virtual_domain.params import PARAMS
+from kvmha.tools.domain.editor import without_declaration
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
 
@@ -39,7 +40,7 @@ class StoredResource(Record):
 
 def parse_resource(content: bytes, name: str) -> StoredResource:
     """Return what resource.xml says of a guest; nothing if it cannot be parsed."""
-    part = re.sub(r"^<\?xml.*?\?>", "", content.decode(errors="replace"))
+    part = without_declaration(content.decode(errors="replace"))
     try:
         live = cib.parse(f"<cib>{part}</cib>")
     except UserError:

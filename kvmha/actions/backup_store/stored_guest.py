@@ -26,9 +26,9 @@ from kvmha.policy.start_order import put_named_first
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about
-from kvmha.tools.domain import addresses, new_machine, parse_identity, parse_tree
-from kvmha.tools.domain import text as domain_text
+from kvmha.tools.domain import addresses, completion, new_machine, parse_identity, parse_tree
 from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.editor import DomainEditor
 from kvmha.tools.domain.proof_definition import AGENT
 
 if TYPE_CHECKING:
@@ -220,9 +220,9 @@ def _choose_definition(backup: Backup, files: Mapping[str, bytes], live: str) ->
         xml = live
         notes = ("changes of its definition that waited for a restart are left out",)
     numbers = itertools.count()
-    xml = domain_text.complete(
+    xml = completion.complete(
         xml,
-        domain_text.read_identity(live).replace(uuid=uuid),
+        completion.read_identity(live).replace(uuid=uuid),
         uuid=lambda: uuid,
         machine=lambda: "",
         mac=lambda: new_machine.derive_mac(uuid, next(numbers)),
@@ -231,9 +231,9 @@ def _choose_definition(backup: Backup, files: Mapping[str, bytes], live: str) ->
         raise _unusable(backup, "its definition has two UUIDs")
     xml = addresses.inherit(xml, live)
     if backup.made_as:
-        text = domain_text.DomainText(xml)
-        text.set_value("name", backup.guest)
-        xml = text.text
+        editor = DomainEditor(xml)
+        editor.set_value("name", backup.guest)
+        xml = editor.xml
     return xml, notes
 
 

@@ -33,7 +33,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import left_disks
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
-from kvmha.tools.domain.text import list_inherited_notes
+from kvmha.tools.domain.completion import list_inherited_notes
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error

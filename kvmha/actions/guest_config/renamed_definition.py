@@ -7,12 +7,15 @@ copies that all nodes keep by UUID.
 
 from __future__ import annotations
 
-import html
 from typing import TYPE_CHECKING
 
 from kvmha.firmware.paths import NVRAM, NVRAM_FOLDER, find_local_paths, parse_paths
 from kvmha.tools.domain import parse_identity
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    append,
+    make,
+)
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -38,15 +41,14 @@ def follow_rename(xml: str, current: str) -> str:
 
 def _with_name(xml: str, name: str, nvram: str) -> str:
     """Return a definition with this name; its UEFI variables, if it has any, are in that file."""
-    text = DomainText(xml)
-    text.set_value("name", name)
-    text = DomainText(text.text)
-    if not nvram or parse_paths(text.text).get(NVRAM, nvram) == nvram:
-        return text.text
-    if text.find("os/nvram/source"):
-        text.set_attribute(text.find("os/nvram/source")[0], "file", nvram)
-    elif text.find("os/nvram"):
-        text.set_value("os/nvram", nvram)
+    editor = DomainEditor(xml)
+    editor.set_value("name", name)
+    if not nvram or parse_paths(editor.xml).get(NVRAM, nvram) == nvram:
+        return editor.xml
+    if editor.find("os/nvram/source"):
+        editor.find("os/nvram/source")[0].set("file", nvram)
+    elif editor.find("os/nvram"):
+        editor.set_value("os/nvram", nvram)
     else:
-        text.insert_after(text.children(text.find("os")[0])[-1], f"<nvram>{html.escape(nvram)}</nvram>")
-    return text.text
+        append(editor.find("os")[0], make("nvram", nvram))
+    return editor.xml

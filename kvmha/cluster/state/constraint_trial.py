@@ -30,7 +30,10 @@ def _try_constraints(host: Host, cib: str, constraints: tuple[str, ...]) -> tupl
     is_old = parse_version(root.get("validate-with", "").removeprefix("pacemaker-")) < (3, 7)
     for section in root.iterfind("configuration/constraints"):
         for number, xml in enumerate(constraints):
-            new = ElementTree.fromstring(xml.replace('role="Promoted"', 'role="Master"') if is_old else xml)
+            new = ElementTree.fromstring(xml)
+            for name, value in new.items():
+                if is_old and name.endswith("role") and value == "Promoted":
+                    new.set(name, "Master")
             section.append(root.makeelement(new.tag, {"id": f"kvmha-trial-{number}", **new.attrib}))
     try:
         disrupted = _list_disrupted(host, cib_tools.format_tree(root))

@@ -17,7 +17,7 @@ from kvmha.features.guests import FOLDER, new_login, overview, resize
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.domain import addresses, boot_order, differences, sizes
+from kvmha.tools.domain import addresses, boot_order, differences, editor, sizes
 from kvmha.tools.guest_images import virt_xml
 from kvmha.tools.pacemaker import cib
 
@@ -185,12 +185,12 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     # A text that could not be stored is there until somebody removes it.
     paths = (f"{FOLDER}/{name}.mine{number}.xml" for number in itertools.chain([""], itertools.count(2)))
     path = next(path for path in paths if not host.exists(path))
-    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or next(filter(host.which, EDITORS), EDITORS[-1])
-    command = _split_command(editor)
+    program = os.environ.get("VISUAL") or os.environ.get("EDITOR") or next(filter(host.which, EDITORS), EDITORS[-1])
+    command = _split_command(program)
     host.write(path, before, mode=0o600)
     code = host.run_interactive(*command, path)
     if code != 0:
-        raise UserError(about(editor, f"exited with {code}"), UNCHANGED, f"your text is in {path}")
+        raise UserError(about(program, f"exited with {code}"), UNCHANGED, f"your text is in {path}")
     text = definition.read_file(host, path)
     if text == before:
         host.remove(path)
@@ -200,7 +200,8 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
         with claim_guests(host, options, name, kind=CONTROL) as (operation, store):
             now = change.read_definitions(store.live.root).get(definition.parse(before, name).name)
             # Addresses that were added meanwhile are no change, and the text inherits them.
-            if now is None or now.replace(xml=kept.xml) != kept or now.xml != addresses.inherit(kept.xml, now.xml):
+            is_same = now is not None and editor.is_same(now.xml, addresses.inherit(kept.xml, now.xml))
+            if now is None or now.replace(xml=kept.xml) != kept or not is_same:
                 raise change.ChangedMeanwhile(name, now)
             update = store_definition(operation, store, name, text, source=name)
     except UserError as error:

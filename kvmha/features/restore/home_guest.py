@@ -6,43 +6,47 @@ The standby has other bridges, has left out what belongs to a host, and on a sin
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
-from xml.etree import ElementTree
 
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    append,
+    replace,
+)
 
 if TYPE_CHECKING:
+    from xml.etree import ElementTree
+
     from kvmha.actions.backup_store.stored_guest import StoredGuest
 
 
 def merge_guest(at_home: StoredGuest, at_standby: StoredGuest) -> StoredGuest:
     """Return the guest of the home's backup, with the disks, UEFI variables and TPM of the standby's."""
-    text = DomainText(at_home.definition)
+    editor = DomainEditor(at_home.definition)
     added = sorted(at_standby.backup.disks.keys() - parse_hard_disks(at_home.definition).keys())
-    drives = dict(zip(_by_target(at_home.definition), text.find("devices/disk")))
-    disks = [_by_target(at_standby.definition)[target] for target in added]
+    drives = _by_target(editor.domain)
+    disks = [_by_target(parse_tree(at_standby.definition))[target] for target in added]
     for target, disk in zip(added, disks):
         # Its address may be that of a device which the guest has only at home.
         disk[:] = [part for part in disk if part.tag not in ("address", "alias", "boot")]
-        element = ElementTree.tostring(disk, encoding="unicode").strip()
         if target in drives:
-            text.replace(drives[target], element)
+            replace(drives[target], disk)
         else:
-            text.append(text.find("devices")[0], [element])
+            append(editor.find("devices")[0], disk)
     note = (
         f"has the definition and fields of backup {at_home.backup.id} by {at_home.cluster}, and the data of the "
         "standby site"
     )
     return at_home.replace(
         backup=at_standby.backup,
-        definition=text.text,
+        definition=editor.xml,
         files=at_standby.files,
         is_as_guest_sees=at_standby.is_as_guest_sees,
         notes=(note, *at_home.notes, *(f"{target}: was added at the standby site" for target in added)),
     )
 
 
-def _by_target(xml: str) -> dict[str, ElementTree.Element]:
-    disks = parse_tree(xml).findall("devices/disk")
+def _by_target(domain: ElementTree.Element) -> dict[str, ElementTree.Element]:
+    disks = domain.findall("devices/disk")
     return {target.get("dev", ""): disk for disk in disks for target in disk.findall("target")}

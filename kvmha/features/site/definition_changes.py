@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.backup_store.new_home import adapt_guest
 from kvmha.features.site import pull
 from kvmha.features.site.pull_disks import FAILURES
-from kvmha.tools.domain import text as domain_text
+from kvmha.tools.domain import completion
 from kvmha.tools.domain.differences import describe_differences
 
 if TYPE_CHECKING:
@@ -28,8 +28,8 @@ def list_changes(standby: Standby, replica: Replica) -> list[str]:
     brought = adapt_guest(stored, disks={}, networks=standby.settings.networks, nodes=(), is_trusted=False)
     current = standby.read_definition(replica)
     # What the home's definition has left open, such as the version of its machine type, was chosen at its arrival.
-    first, _notes = domain_text.complete(
-        brought.xml, domain_text.read_identity(current), uuid=lambda: replica.uuid, mac=lambda: "", machine=lambda: ""
+    first, _notes = completion.complete(
+        brought.xml, completion.read_identity(current), uuid=lambda: replica.uuid, mac=lambda: "", machine=lambda: ""
     )
     lines = describe_differences(first, current, hides_texts=True)
     return [line for line in lines if not line.startswith(OWN_PARTS)]

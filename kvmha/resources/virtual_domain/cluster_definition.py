@@ -34,7 +34,7 @@ RETRY_INTERVAL = 1.0
 
 
 def read_definition(agent: VirtualDomain) -> tuple[GuestIdentity, str, NodeCopy | None]:
-    """Return the guest's identity and definition, with passwords, and the node's copy if it is from there.
+    """Return the guest's identity and definition, with passwords for a start, and the node's copy if it is from there.
 
     Asks again while the configuration does not answer. Raises OcfError.
     """
@@ -100,7 +100,8 @@ def _query_definition(agent: VirtualDomain, *, timeout: float) -> tuple[GuestIde
     if copy is not None and agent.env.action == "start":
         agent.report.log(f"{name}: using this node's copy of its definition ({REMEDY})", warning=True)
     xml = stored.xml
-    if stored.passwords:
+    # These start nothing, and are not to load lxml.
+    if stored.passwords and agent.env.action not in ("monitor", "stop"):
         from kvmha.tools.domain import graphics_passwords
 
         xml = graphics_passwords.put_back(xml, stored.passwords)

@@ -41,7 +41,8 @@ def parse_tree(xml: str) -> Element:
 def find_attribute(parent: Element, path: str, name: str, default: str = "") -> str:
     """Return an attribute of the first element with that path."""
     element = parent.find(path)
-    return default if element is None else element.get(name, default)
+    # lxml refuses to look for an empty name.
+    return default if element is None or not name else element.get(name, default)
 
 
 def parse_number(text: str) -> int:

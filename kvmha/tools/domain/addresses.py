@@ -9,15 +9,21 @@ addresses stays the same as the definition that was made from it.
 
 from __future__ import annotations
 
-import html
 from typing import TYPE_CHECKING
 
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.device_pairs import disk_bus, name_companion, pair_devices
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    append,
+    insert_after,
+    make,
+    remove,
+    remove_parts,
+    replace,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
     from xml.etree.ElementTree import Element
 
     Key = tuple[str, int]
@@ -127,13 +133,13 @@ def inherit(xml: str, donor: str) -> str:
 
     What it says itself holds; a device whose place is taken stays without an address. Raises DomainXmlError.
     """
-    domain = parse_tree(xml)
+    editor = DomainEditor(xml)
+    domain = editor.domain
     other = parse_tree(donor or "<domain/>")
     if _is_q35(domain) != _is_q35(other) or other.find("devices/*/address") is None:
         return xml
     pairs = pair_devices(domain, other)
-    xml = _number_controllers(xml, domain, pairs)
-    text = DomainText(xml)
+    _number_controllers(domain, pairs)
     own = list_controllers(domain)
     given = list_controllers(other)
     # A bus of another kind may not have the place.
@@ -144,44 +150,40 @@ def inherit(xml: str, donor: str) -> str:
     }
     taken = set(map(find_place, domain.findall("devices/*")))
 
-    def take_address(device: Element) -> str:
+    def take_address(device: Element) -> list[Element]:
         address = find_address(device)
         place = find_place(device)
         if address is None or place in taken or find_controller(device) in rebuilt:
-            return ""
+            return []
         taken.add(place)
-        return _format(address)
+        return [_copy_tag(address)]
 
-    for device, element in zip(domain.findall("devices/*"), text.list_devices()):
+    for device in domain.findall("devices/*"):
         if device in pairs and device.tag in ADDRESSED and find_address(device) is None:
             address = take_address(pairs[device])
-            children = text.children(element)
             if address and device.find("address") is not None:
-                text.replace(next(child for child in children if child.path[-1] == "address"), address)
-            elif address:
-                text.append(element, [address])
-    xml = text.text
+                replace(device.findall("address")[0], *address)
+            else:
+                append(device, *address)
     added = [
-        _format(device, _format_parts(device) + take_address(device))
-        for device in _list_lacking(parse_tree(xml), other, set(pairs.values()))
+        _copy_tag(device, *_copy_parts(device), *take_address(device))
+        for device in _list_lacking(domain, other, set(pairs.values()))
     ]
-    return _add_devices(xml, added)
+    _add_devices(editor, *added)
+    return editor.xml
 
 
 def _is_q35(domain: Element) -> bool:
     return "q35" in find_attribute(domain, "os/type", "machine")
 
 
-def _number_controllers(xml: str, domain: Element, pairs: dict[Element, Element]) -> str:
-    """Give controllers the index and the model of their partners, in the text and in its tree."""
-    text = DomainText(xml)
-    for controller, element in zip(domain.findall("devices/controller"), text.find("devices/controller")):
+def _number_controllers(domain: Element, pairs: dict[Element, Element]) -> None:
+    """Give controllers the index and the model of their partners."""
+    for controller in domain.findall("devices/controller"):
         if controller in pairs:
             for name in ("index", "model"):
                 if name not in controller.attrib and (value := pairs[controller].get(name)):
                     controller.set(name, value)
-                    text.set_attribute(element, name, value)
-    return text.text
 
 
 def _list_lacking(domain: Element, donor: Element, paired: set[Element]) -> list[Element]:
@@ -208,56 +210,53 @@ def _list_lacking(domain: Element, donor: Element, paired: set[Element]) -> list
     return [device for device in donor.findall("devices/*") if device not in paired and is_lacking(device)]
 
 
-def _format(element: Element, inner: str = "") -> str:
-    pairs = "".join(f" {name}='{html.escape(value)}'" for name, value in element.attrib.items() if name.isidentifier())
-    return f"<{element.tag}{pairs}>{inner}</{element.tag}>" if inner else f"<{element.tag}{pairs}/>"
+def _copy_tag(element: Element, *children: Element) -> Element:
+    """Return an element's tag and its attributes without a name space, with other children."""
+    return make(element.tag, *children, **{name: value for name, value in element.items() if name.isidentifier()})
 
 
-def _format_parts(device: Element) -> str:
+def _copy_parts(device: Element) -> list[Element]:
     """Return the children of an added device that do not follow from its index and its address."""
-    return "".join(map(_format, device.findall("model" if device.tag == "video" else "master")))
+    return [_copy_tag(part) for part in device.findall("model" if device.tag == "video" else "master")]
 
 
-def _add_devices(xml: str, devices: Iterable[str]) -> str:
-    text = DomainText(xml)
-    new = list(devices)
-    if new and text.find("devices"):
-        text.append(text.find("devices")[0], new)
+def _add_devices(editor: DomainEditor, *new: Element) -> None:
+    if editor.find("devices"):
+        append(editor.find("devices")[0], *new)
     elif new:
-        text.insert_after((text.find("os") or text.find("name"))[0], f"<devices>{''.join(new)}</devices>")
-    return text.text
+        insert_after((editor.find("os") or editor.find("name"))[0], make("devices", *new))
 
 
 def drop_stale(xml: str, known: str) -> str:
     """Return a definition without the addresses of an earlier one whose chipset, or bus of a disk, it has left."""
     xml = _drop_other_chipset(xml) if known and _is_q35(parse_tree(xml)) != _is_q35(parse_tree(known)) else xml
-    text = DomainText(xml)
+    editor = DomainEditor(xml)
     earlier = parse_tree(known).findall("devices/disk[address]") if known else []
-    for disk, element in zip(parse_tree(xml).findall("devices/disk"), text.find("devices/disk")):
+    for disk in editor.find("devices/disk"):
         same = [old for old in earlier if _read_part(old, "address") == _read_part(disk, "address")]
         is_own = [_read_part(old, "source") == _read_part(disk, "source") for old in same]
         if any(is_own) and all(disk_bus(old) != disk_bus(disk) for old, own in zip(same, is_own) if own):
-            text.remove(next(child for child in text.children(element) if child.path[-1] == "address"))
-    return text.text
+            remove_parts(disk, ["address"])
+    return editor.xml
 
 
 def _drop_other_chipset(xml: str) -> str:
     """Return a definition without its PCI layout if the root of that is not its chipset's."""
-    text = DomainText(xml)
-    domain = parse_tree(xml)
+    editor = DomainEditor(xml)
+    domain = editor.domain
     if domain.find(f"devices/controller[@model='{'pci-root' if _is_q35(domain) else 'pcie-root'}']") is None:
         return xml
-    for device, element in zip(domain.findall("devices/*"), text.list_devices()):
+    for device in domain.findall("devices/*"):
         is_built_in = device.get("type") in ("pci", "ide", "sata") or device.get("model") == "piix3-uhci"
         if device.tag == "controller" and is_built_in:
-            text.remove(element)
+            remove(device)
         elif find_attribute(device, "address", "type") == "pci":
-            text.remove(next(child for child in text.children(element) if child.path[-1] == "address"))
-    return text.text
+            remove_parts(device, ["address"])
+    return editor.xml
 
 
 def _read_part(device: Element, tag: str) -> list[dict[str, str]]:
-    return [part.attrib for part in device.findall(tag)]
+    return [dict(part.attrib) for part in device.findall(tag)]
 
 
 def has_free_port(xml: str) -> bool:
@@ -274,8 +273,10 @@ def list_free_ports(domain: Element) -> dict[Key, Element]:
 
 def add_port(xml: str) -> str:
     """Return a definition with one more PCIe root port, which has no address yet."""
-    index = max(index for kind, index in list_controllers(parse_tree(xml)) if kind == "pci") + 1
-    return _add_devices(xml, [f"<controller type='pci' index='{index}' model='{ROOT_PORT}'/>"])
+    editor = DomainEditor(xml)
+    index = max(index for kind, index in list_controllers(editor.domain) if kind == "pci") + 1
+    _add_devices(editor, make("controller", type="pci", index=str(index), model=ROOT_PORT))
+    return editor.xml
 
 
 def plan_plugging(xml: str, disk: Element, running: str) -> list[Element] | None:

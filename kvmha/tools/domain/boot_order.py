@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-import html
-
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.device_pairs import disk_bus
 from kvmha.tools.domain.drives import list_drives
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    insert_after,
+    make,
+    prepend,
+    remove,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -83,16 +87,12 @@ def with_order(xml: str, names: Sequence[str]) -> str:
     """Return a definition whose firmware tries these of ``list_bootable``, in this order."""
     if read_order(xml) == tuple(names):
         return xml
-    text = DomainText(xml)
-    for boot in text.find("os/boot"):
-        text.remove(boot)
-    for place, device in zip(text.list_devices(), parse_tree(xml).findall("devices/*")):
-        for part in text.children(place):
-            if part.path[-1] == "boot":
-                text.remove(part)
+    editor = DomainEditor(xml)
+    remove(*editor.find("os/boot"), *editor.find("devices/*/boot"))
+    for device in editor.find("devices/*"):
         if device.tag in ("disk", "interface") and _name_device(device) in names:
-            text.insert_into(place, f"<boot order='{names.index(_name_device(device)) + 1}'/>")
-    return text.text
+            prepend(device, make("boot", order=str(names.index(_name_device(device)) + 1)))
+    return editor.xml
 
 
 def read_boot_once(xml: str) -> str:
@@ -125,16 +125,10 @@ def _read_mark(xml: str, uri: str, tag: str, attribute: str) -> str:
 def _with_mark(xml: str, uri: str, tag: str, attribute: str, value: str) -> str:
     if _read_mark(xml, uri, tag, attribute) == value:
         return xml
-    text = DomainText(xml)
-    mark = f"<{tag} xmlns:{tag.partition(':')[0]}='{uri}' {attribute}='{html.escape(value)}'/>"
-    if not text.find("metadata"):
-        text.insert_after(text.find("name")[0], f"<metadata>{mark}</metadata>")
-    for metadata in text.find("metadata")[:1]:
-        old = [each for each in text.children(metadata) if uri in each.attributes.values()]
-        is_emptied = not value and old == text.children(metadata)
-        removed = [metadata] if is_emptied else old
-        for element in removed:
-            text.remove(element)
-        if value:
-            text.insert_into(metadata, mark)
-    return text.text
+    editor = DomainEditor(xml)
+    editor.remove_metadata(uri)
+    if value:
+        if not editor.find("metadata"):
+            insert_after(editor.find("name")[0], make("metadata"))
+        prepend(editor.find("metadata")[0], make(tag, **{f"xmlns:{tag.partition(':')[0]}": uri, attribute: value}))
+    return editor.xml

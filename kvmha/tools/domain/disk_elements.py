@@ -1,4 +1,4 @@
-"""Add, replace and remove the ``<disk>`` elements of a definition; the rest of its text stays as it was written."""
+"""Add, replace and remove the ``<disk>`` elements of a definition."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from xml.etree import ElementTree
 from kvmha.record import Record
 from kvmha.tools.domain import disk_sources, find_attribute, parse_tree
 from kvmha.tools.domain.disks import read_disk
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    remove,
+    remove_attributes,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -57,13 +61,12 @@ def make_driver(image_format: str) -> Element:
 
 def replace_native_io(xml: str, targets: Collection[str]) -> str:
     """Return a definition in which those of these disks that have NATIVE I/O have THREADS."""
-    text = DomainText(xml)
-    for disk in text.find("devices/disk"):
-        children = {child.path[-1]: child for child in text.children(disk)}
-        is_native = "driver" in children and children["driver"].attributes.get("io") == NATIVE
-        if is_native and "target" in children and children["target"].attributes.get("dev") in targets:
-            text.set_attribute(children["driver"], "io", THREADS)
-    return text.text
+    editor = DomainEditor(xml)
+    for disk in editor.find("devices/disk"):
+        if read_disk(disk).target in targets:
+            for driver in disk.findall(f"driver[@io='{NATIVE}']"):
+                driver.set("io", THREADS)
+    return editor.xml
 
 
 def find_unsafe_caches(xml: str) -> tuple[str, ...]:
@@ -138,36 +141,31 @@ def add_disk(xml: str, disk: Element, *, target: str, bus: str, serial: str) -> 
             driver.set("error_policy", policy)
     ElementTree.SubElement(disk, "target", dev=target, bus=bus)
     ElementTree.SubElement(disk, "serial").text = serial
-    text = DomainText(xml)
-    text.add_device("disk", format_element(disk))
-    return text.text
+    editor = DomainEditor(xml)
+    editor.add_device(disk)
+    return editor.xml
 
 
 def remove_disk(xml: str, target: str) -> str:
     """Return a definition without the disk with a target."""
-    text = DomainText(xml)
-    for disk in text.find("devices/disk"):
-        if any(child.path[-1] == "target" and child.attributes.get("dev") == target for child in text.children(disk)):
-            text.remove(disk)
-    return text.text
+    editor = DomainEditor(xml)
+    remove(*(disk for disk in editor.find("devices/disk") if read_disk(disk).target == target))
+    return editor.xml
 
 
 def replace_storage(xml: str, target: str, storage: Element) -> str:
     """Return a definition whose disk has the source and cache of another ``<disk>``, and stays the same device."""
-    other = copy.deepcopy(storage)
-    for old in other.findall("target"):
-        other.remove(old)
-    ElementTree.SubElement(other, "target", dev=target)
-    moved = disk_sources.move_disks(xml, f"<domain><devices>{format_element(other)}</devices></domain>", [target])
-    text = DomainText(moved)
-    for disk in text.find("devices/disk"):
-        children = {child.path[-1]: child for child in text.children(disk)}
-        if "target" in children and children["target"].attributes.get("dev") == target:
-            # Another kind of I/O is the administrator's choice, and works on any storage.
-            follows = children["driver"].attributes.get("io", NATIVE) == NATIVE
-            for name in (*STORAGE_SETTINGS, *(["io"] if follows else [])):
-                if value := find_attribute(storage, "driver", name):
-                    text.set_attribute(children["driver"], name, value)
-                else:
-                    text.remove_attribute(children["driver"], name)
-    return text.text
+    editor = DomainEditor(xml)
+    for disk in editor.find("devices/disk"):
+        if read_disk(disk).target != target:
+            continue
+        disk_sources.take_source(disk, storage)
+        driver = disk.findall("driver")[-1]
+        # Another kind of I/O is the administrator's choice, and works on any storage.
+        follows = driver.get("io", NATIVE) == NATIVE
+        for name in (*STORAGE_SETTINGS, *(["io"] if follows else [])):
+            if value := find_attribute(storage, "driver", name):
+                driver.set(name, value)
+            else:
+                remove_attributes(driver, name)
+    return editor.xml

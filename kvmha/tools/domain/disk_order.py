@@ -10,7 +10,11 @@ from typing import TYPE_CHECKING
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.addresses import ROOT_PORT, list_controllers
 from kvmha.tools.domain.device_pairs import disk_bus
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    append,
+    make,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -27,22 +31,21 @@ def place_new_disks(xml: str, running: str = "") -> str:
 
     It is left to libvirt where that does the same, or no slot behind them is free, also in the ``running`` guest.
     """
-    domain = parse_tree(xml)
-    text = DomainText(xml)
-    free = _list_free(domain)
+    editor = DomainEditor(xml)
+    free = _list_free(editor.domain)
     if running:
         free &= _list_free(parse_tree(running))
-    disks = sorted(zip(domain.findall("devices/disk"), text.find("devices/disk")), key=lambda pair: _rank(pair[0]))
+    disks = sorted(editor.find("devices/disk"), key=_rank)
     last: Slot = (0, 0)
-    for disk, element in (pair for pair in disks if disk_bus(pair[0]) == "virtio"):
+    for disk in (each for each in disks if disk_bus(each) == "virtio"):
         behind = [slot for slot in free if slot > last]
         # With a model of its own it may need another kind of bus.
         if disk.find("address") is None and "model" not in disk.attrib and 0 < len(behind) < len(free):
             bus, slot = last = min(behind)
-            numbers = f"domain='0x0000' bus='{bus:#04x}' slot='{slot:#04x}' function='0x0'"
-            text.append(element, [f"<address type='pci' {numbers}/>"])
+            numbers = {"domain": "0x0000", "bus": f"{bus:#04x}", "slot": f"{slot:#04x}", "function": "0x0"}
+            append(disk, make("address", type="pci", **numbers))
         last = max([last, *_list_slots([disk])])
-    return text.text
+    return editor.xml
 
 
 def _rank(disk: Element) -> tuple[int, str]:

@@ -1,12 +1,20 @@
-"""Change what the disks of a definition are written to; the rest of its text stays as the administrator wrote it."""
+"""Change what the disks of a definition are written to."""
 
 from __future__ import annotations
 
-import html
+import copy
 
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disks import read_disk
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    insert_after,
+    make,
+    prepend,
+    remove_attributes,
+    remove_parts,
+    replace,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -21,12 +29,12 @@ def move_disks(xml: str, running: str, targets: Collection[str]) -> str:
     ``parse_identity`` has accepted, and have these targets.
     """
     running_disks = {read_disk(disk).target: disk for disk in parse_tree(running).findall("devices/disk")}
-    text = DomainText(xml)
-    for target in text.find("devices/disk/target"):
-        name = target.attributes.get("dev", "")
+    editor = DomainEditor(xml)
+    for disk in editor.find("devices/disk"):
+        name = read_disk(disk).target
         if name in targets and name in running_disks:
-            _move_disk(text, target.start, running_disks[name])
-    return text.text
+            take_source(disk, running_disks[name])
+    return editor.xml
 
 
 def complete_disks(xml: str, chains: Mapping[str, Sequence[tuple[str, str]]], owned: Collection[str]) -> str:
@@ -34,54 +42,43 @@ def complete_disks(xml: str, chains: Mapping[str, Sequence[tuple[str, str]]], ow
 
     An empty chain says that there are none. libvirt changes no owner of the disks in ``owned``.
     """
-    text = DomainText(xml)
-    for disk in text.find("devices/disk"):
-        children = {child.path[-1]: child for child in text.children(disk)}
-        target = children["target"].attributes.get("dev", "") if "target" in children else ""
+    editor = DomainEditor(xml)
+    for disk in editor.find("devices/disk"):
+        target = read_disk(disk).target
         if target in owned:
-            text.insert_into(children["source"], "<seclabel model='dac' relabel='no'/>")
+            prepend(disk.findall("source")[-1], make("seclabel", model="dac", relabel="no"))
         if target in chains:
-            text.insert_after(children["source"], _format_chain(chains[target]))
-    return text.text
+            insert_after(disk.findall("source")[-1], _make_chain(chains[target]))
+    return editor.xml
 
 
-def _format_chain(chain: Sequence[tuple[str, str]]) -> str:
+def _make_chain(chain: Sequence[tuple[str, str]]) -> Element:
     if not chain:
-        return "<backingStore/>"
-    path, image_format = (html.escape(value) for value in chain[0])
+        return make("backingStore")
+    path, image_format = chain[0]
     kind, attribute = ("block", "dev") if path.startswith("/dev/") else ("file", "file")
-    inner = f"<format type='{image_format}'/><source {attribute}='{path}'/>{_format_chain(chain[1:])}"
-    return f"<backingStore type='{kind}'>{inner}</backingStore>"
+    parts = make("format", type=image_format), make("source", **{attribute: path}), _make_chain(chain[1:])
+    return make("backingStore", *parts, type=kind)
 
 
-def _move_disk(text: DomainText, target_start: int, running: Element) -> None:
-    """Change the disk whose element ``target`` starts there."""
-    from xml.etree import ElementTree
-
-    moved = read_disk(running)
-    new = ""
+def take_source(disk: Element, running: Element) -> None:
+    """Give a disk that is being edited the kind, source and image format of another."""
     if running.find("source") is None:
         return
+    moved = read_disk(running)
     # A header names the image below it, and not the secrets with which that is opened.
     keeps_chain = any(image.key or image.password or image.slice for image in moved.chain)
-    for child in running:
-        if child.tag in ("source", "auth", "encryption") or (child.tag == "backingStore" and keeps_chain):
-            for element in child.iter():
-                # The number of the image in this very QEMU.
-                element.attrib.pop("index", None)
-            child.tail = None
-            new += ElementTree.tostring(child, encoding="unicode").replace(" />", "/>")
-    image_format = moved.image.image_format or "raw"
-    disk = next(disk for disk in text.find("devices/disk") if disk.start < target_start < disk.end)
-    children = {child.path[-1]: child for child in text.children(disk)}
-    text.set_attribute(disk, "type", running.get("type", "file"))
-    if "driver" in children:
-        text.set_attribute(children["driver"], "type", image_format)
+    tags = ("source", "auth", "encryption", *(["backingStore"] if keeps_chain else []))
+    new = [copy.deepcopy(part) for part in running if part.tag in tags]
+    for element in (each for part in new for each in part.iter()):
+        # The number of the image in this very QEMU.
+        remove_attributes(element, "index")
+    disk.set("type", running.get("type", "file"))
+    remove_parts(disk, ("auth", "encryption", "backingStore"))
+    if disk.find("source") is None:
+        prepend(disk, *new)
     else:
-        new = f'<driver name="qemu" type="{image_format}"/>{new}'
-    if "source" in children:
-        text.replace(children["source"], new)
-    else:
-        text.insert_before(children["target"], new)
-    for tag in children.keys() & {"auth", "encryption", "backingStore"}:
-        text.remove(children[tag])
+        replace(disk.findall("source")[-1], *new)
+    if disk.find("driver") is None:
+        prepend(disk, make("driver", name="qemu"))
+    disk.findall("driver")[-1].set("type", moved.image.image_format or "raw")

@@ -201,7 +201,7 @@ def _read_image(parent: Element, image_format: str) -> Image:
     if auth is not None:
         image = image.replace(user=auth.get("username", ""), password=read_secret(auth))
     return image.replace(
-        path=source.get(PATH_ATTRIBUTES.get(kind, ""), ""),
+        path=source.get(PATH_ATTRIBUTES[kind], "") if kind in PATH_ATTRIBUTES else "",
         pool=source.get("pool", "") if kind == "volume" else "",
         volume=source.get("volume", "") if kind == "volume" else "",
         protocol=source.get("protocol", ""),

@@ -1,14 +1,18 @@
-"""The CD drives of a definition, and their media; the rest of its text stays as it was written."""
+"""The CD drives of a definition, and their media."""
 
 from __future__ import annotations
-
-import html
 
 from kvmha.record import Record
 from kvmha.tools.domain import disk_elements, find_attribute, parse_tree
 from kvmha.tools.domain.device_pairs import disk_bus
 from kvmha.tools.domain.disks import parse_disks, read_disk
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    make,
+    prepend,
+    remove_attributes,
+    remove_parts,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -56,9 +60,10 @@ def add_drive(xml: str, *, bus: str = "", taken: Collection[str] = ()) -> tuple[
     target = disk_elements.choose_target(bus, {*taken, *(disk.target for disk in parse_disks(xml))})
     if not target:
         raise BusFullError(bus)
-    text = DomainText(xml)
-    text.add_device("disk", f"<disk type='file' device='cdrom'><target dev='{target}' bus='{bus}'/><readonly/></disk>")
-    return text.text, target
+    editor = DomainEditor(xml)
+    parts = make("target", dev=target, bus=bus), make("readonly")
+    editor.add_device(make("disk", *parts, type="file", device="cdrom"))
+    return editor.xml, target
 
 
 def with_medium(xml: str, target: str, path: str, *, is_optional: bool = False) -> str:
@@ -66,20 +71,18 @@ def with_medium(xml: str, target: str, path: str, *, is_optional: bool = False) 
 
     With ``is_optional`` a node that lacks the file starts the guest with an empty drive.
     """
-    text = DomainText(xml)
+    editor = DomainEditor(xml)
     (kind, attribute) = ("block", "dev") if path.startswith("/dev/") else ("file", "file")
-    for place, disk in zip(text.find("devices/disk"), parse_tree(xml).findall("devices/disk")):
+    for disk in editor.find("devices/disk"):
         if read_disk(disk).target != target:
             continue
-        text.set_attribute(place, "type", kind)
-        for part in text.children(place):
-            if part.path[-1] in MEDIUM_PARTS:
-                text.remove(part)
-            elif part.path[-1] == "driver" and "type" in part.attributes:
-                text.set_attribute(part, "type", "raw")
-            elif part.path[-1] == "target":
-                text.remove_attribute(part, "tray")
+        disk.set("type", kind)
+        remove_parts(disk, MEDIUM_PARTS)
+        for driver in disk.findall("driver[@type]"):
+            driver.set("type", "raw")
+        for part in disk.findall("target"):
+            remove_attributes(part, "tray")
         if path:
-            policy = " startupPolicy='optional'" if is_optional else ""
-            text.insert_into(place, f"<source {attribute}='{html.escape(path)}'{policy}/>")
-    return text.text
+            policy = {"startupPolicy": "optional"} if is_optional else {}
+            prepend(disk, make("source", **{attribute: path}, **policy))
+    return editor.xml

@@ -10,9 +10,13 @@ from __future__ import annotations
 import copy
 from xml.etree import ElementTree
 
-from kvmha.tools.domain import find_attribute, parse_tree
+from kvmha.tools.domain import find_attribute
 from kvmha.tools.domain.disks import read_disk
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    make,
+    prepend,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,16 +35,13 @@ TARGETS = ("vd", "sd", "hd")
 
 def with_stop(xml: str) -> str:
     """Return a definition in which the errors of each disk without a policy pause the guest."""
-    text = DomainText(xml)
-    for place, disk in zip(text.find("devices/disk"), parse_tree(xml).findall("devices/disk")):
-        missing = _find_missing(disk)
-        drivers = [child for child in text.children(place) if child.path[-1] == "driver"]
-        if drivers:
-            for name, value in missing.items():
-                text.set_attribute(drivers[0], name, value)
-        elif missing:
-            text.insert_into(place, ElementTree.tostring(ElementTree.Element("driver", missing), encoding="unicode"))
-    return text.text
+    editor = DomainEditor(xml)
+    for disk in editor.find("devices/disk"):
+        if missing := _find_missing(disk):
+            if disk.find("driver") is None:
+                prepend(disk, make("driver"))
+            disk.findall("driver")[0].attrib.update(missing)
+    return editor.xml
 
 
 def device_with_stop(device: Element) -> Element:

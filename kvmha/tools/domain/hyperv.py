@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
-from xml.etree import ElementTree
 
-from kvmha.tools.domain import parse_tree
-from kvmha.tools.domain.disk_elements import format_element
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    make,
+    prepend,
+    remove,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -49,17 +51,16 @@ def choose_features(wanted: Collection[str], offered: Collection[str]) -> list[s
 
 def with_features(xml: str, offered: Collection[str]) -> str:
     """Return a new guest's definition with those of FEATURES, and of its own, that are offered; and with the clock."""
-    text = DomainText(xml)
-    own = [each.tag for each in parse_tree(xml).findall("features/hyperv/*")]
-    hyperv = ElementTree.Element("hyperv")
-    for name in choose_features(dict.fromkeys((*FEATURES, *own)), offered):
-        ElementTree.SubElement(hyperv, name, {"state": "on", **({"retries": "8191"} if name == "spinlocks" else {})})
-    timers = [each for each in text.find("clock/timer") if each.attributes.get("name") in ("hpet", "hypervclock")]
-    for element in (*text.find("features/hyperv"), *timers):
-        text.remove(element)
-    text = DomainText(text.text)
-    if len(hyperv):
-        text.insert_into(text.find("features")[0], format_element(hyperv))
-    clock = '<timer name="hypervclock" present="yes"/>' if CLOCK in offered else ""
-    text.insert_into(text.find("clock")[0], f'<timer name="hpet" present="no"/>{clock}')
-    return text.text
+    editor = DomainEditor(xml)
+    own = [each.tag for each in editor.find("features/hyperv/*")]
+    features = [
+        make(name, state="on", **({"retries": "8191"} if name == "spinlocks" else {}))
+        for name in choose_features(dict.fromkeys((*FEATURES, *own)), offered)
+    ]
+    timers = [each for each in editor.find("clock/timer") if each.get("name") in ("hpet", "hypervclock")]
+    remove(*editor.find("features/hyperv"), *timers)
+    if features:
+        prepend(editor.find("features")[0], make("hyperv", *features))
+    clocks = [make("timer", name="hypervclock", present="yes")] if CLOCK in offered else []
+    prepend(editor.find("clock")[0], make("timer", name="hpet", present="no"), *clocks)
+    return editor.xml

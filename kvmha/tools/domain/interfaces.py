@@ -1,14 +1,19 @@
-"""The network interfaces of a definition, by their MAC addresses; the rest of its text stays as it was written."""
+"""The network interfaces of a definition, by their MAC addresses."""
 
 from __future__ import annotations
 
-import html
 from typing import TYPE_CHECKING
 
 from kvmha.policy import vlan_bridges
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    make,
+    prepend,
+    remove,
+    remove_parts,
+)
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
@@ -18,8 +23,6 @@ SOURCE_ATTRIBUTES = {"bridge": "bridge", "network": "network", "direct": "dev"}
 
 DEFAULT_MODEL = "rtl8139"
 """What libvirt takes for an interface without one."""
-
-OPEN_VSWITCH = "<virtualport type='openvswitch'/>"
 
 
 class Port(Record):
@@ -81,57 +84,56 @@ def find_element(xml: str, mac: str) -> Element | None:
     return next((each for each in parse_tree(xml).findall("devices/interface") if _read_mac(each) == mac), None)
 
 
-def _format_source(port: Port) -> str:
+def _make_source(port: Port, *, has_switch: bool = False) -> list[Element]:
+    """Return the parts of an interface that say where it is plugged in; ``has_switch`` if it has its virtual port."""
     if not port.is_open_vswitch:
-        return f"<source bridge='{html.escape(vlan_bridges.name_bridge(port.bridge, port.vlan))}'/>"
-    return f"<source bridge='{html.escape(port.bridge)}'/>" + (
-        f"<vlan><tag id='{port.vlan}'/></vlan>" if port.vlan else ""
-    )
+        return [make("source", bridge=vlan_bridges.name_bridge(port.bridge, port.vlan))]
+    parts = [make("source", bridge=port.bridge)]
+    if port.vlan:
+        parts.append(make("vlan", make("tag", id=str(port.vlan))))
+    if not has_switch:
+        parts.append(make("virtualport", type="openvswitch"))
+    return parts
+
+
+def _select(editor: DomainEditor, mac: str) -> list[Element]:
+    return [interface for interface in editor.find("devices/interface") if _read_mac(interface) == mac]
 
 
 def add_interface(xml: str, port: Port, *, mac: str, model: str) -> str:
     """Return a definition with one more interface, behind its others."""
-    text = DomainText(xml)
-    switch = OPEN_VSWITCH * port.is_open_vswitch
-    parts = f"<mac address='{mac}'/>{_format_source(port)}{switch}<model type='{html.escape(model)}'/>"
-    text.add_device("interface", f"<interface type='bridge'>{parts}</interface>")
-    return text.text
+    editor = DomainEditor(xml)
+    parts = make("mac", address=mac), *_make_source(port), make("model", type=model)
+    editor.add_device(make("interface", *parts, type="bridge"))
+    return editor.xml
 
 
 def connect(xml: str, mac: str, port: Port, *, keeps_trunk: bool = False) -> str:
     """Return a definition whose interface is plugged in elsewhere, and is the same device for the guest."""
-    text = DomainText(xml)
-    for place, interface in zip(text.find("devices/interface"), parse_tree(xml).findall("devices/interface")):
-        if _read_mac(interface) != mac:
-            continue
+    editor = DomainEditor(xml)
+    for interface in _select(editor, mac):
         has_switch = port.is_open_vswitch and interface.find("virtualport[@type='openvswitch']") is not None
         gone = ["source", *(["vlan"] if not keeps_trunk else []), *(["virtualport"] if not has_switch else [])]
         # A macvtap's name, and what a backend in user space has, mean nothing on a bridge.
         if interface.get("type") not in ("bridge", "network"):
             gone += ["target", "script", "backend", "ip", "route", "portForward"]
-        text.set_attribute(place, "type", "bridge")
-        text.insert_into(place, _format_source(port) + OPEN_VSWITCH * (port.is_open_vswitch and not has_switch))
-        for part in text.children(place):
-            if part.path[-1] in gone:
-                text.remove(part)
-    return text.text
+        interface.set("type", "bridge")
+        remove_parts(interface, gone)
+        prepend(interface, *_make_source(port, has_switch=has_switch))
+    return editor.xml
 
 
 def with_link_down(xml: str, mac: str) -> str:
     """Return a definition in which the cable of an interface is pulled."""
-    text = DomainText(xml)
-    for place, interface in zip(text.find("devices/interface"), parse_tree(xml).findall("devices/interface")):
-        if _read_mac(interface) == mac:
-            text.insert_into(place, "<link state='down'/>")
-            for link in (part for part in text.children(place) if part.path[-1] == "link"):
-                text.remove(link)
-    return text.text
+    editor = DomainEditor(xml)
+    for interface in _select(editor, mac):
+        remove_parts(interface, ["link"])
+        prepend(interface, make("link", state="down"))
+    return editor.xml
 
 
 def remove_interface(xml: str, mac: str) -> str:
     """Return a definition without an interface."""
-    text = DomainText(xml)
-    for place, interface in zip(text.find("devices/interface"), parse_tree(xml).findall("devices/interface")):
-        if _read_mac(interface) == mac:
-            text.remove(place)
-    return text.text
+    editor = DomainEditor(xml)
+    remove(*_select(editor, mac))
+    return editor.xml

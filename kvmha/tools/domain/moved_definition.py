@@ -1,16 +1,23 @@
-"""Changes of a definition whose guest comes to other hosts; the rest of its text stays as it was written."""
+"""Changes of a definition whose guest comes to other hosts."""
 
 from __future__ import annotations
 
-import html
 from typing import TYPE_CHECKING
 
 from kvmha.policy import vlan_bridges
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.disks import read_disk
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    make,
+    prepend,
+    remove,
+    remove_attributes,
+    remove_parts,
+    replace,
+)
 from kvmha.tools.domain.interfaces import SOURCE_ATTRIBUTES
 from kvmha.tools.domain.new_machine import STORAGE_PARTS
-from kvmha.tools.domain.text import DomainText
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -47,41 +54,36 @@ def with_networks(xml: str, networks: Mapping[str, str]) -> str:
 
     ANY_NETWORK stands for all that are not named, and a card for NO_NETWORK is removed.
     """
-    text = DomainText(xml)
-    for place, card in zip(text.find("devices/interface"), parse_tree(xml).findall("devices/interface")):
+    editor = DomainEditor(xml)
+    for card in editor.find("devices/interface"):
         bridge = choose_network(name_network(card), networks)
         if bridge == NO_NETWORK:
-            text.remove(place)
+            remove(card)
         elif bridge is not None:
             # A macvtap's port and name, or those of a device of the host, mean nothing on a bridge.
             is_bridged = card.get("type") in ("bridge", "network")
             gone = ("source",) if is_bridged else ("source", "virtualport", "target", "driver", "script", "backend")
-            text.set_attribute(place, "type", "bridge")
-            text.insert_into(place, f"<source bridge='{html.escape(bridge)}'/>")
-            for part in text.children(place):
-                if part.path[-1] in gone:
-                    text.remove(part)
-    return text.text
+            card.set("type", "bridge")
+            remove_parts(card, gone)
+            prepend(card, make("source", bridge=bridge))
+    return editor.xml
 
 
 def without_media(xml: str, targets: Collection[str]) -> str:
     """Return a definition in which these drives are empty."""
-    text = DomainText(xml)
-    for place, disk in zip(text.find("devices/disk"), parse_tree(xml).findall("devices/disk")):
+    editor = DomainEditor(xml)
+    for disk in editor.find("devices/disk"):
         if read_disk(disk).is_drive and read_disk(disk).target in targets:
-            text.set_attribute(place, "type", "file")
-            for part in text.children(place):
-                if part.path[-1] in STORAGE_PARTS:
-                    text.remove(part)
-    return text.text
+            disk.set("type", "file")
+            remove_parts(disk, STORAGE_PARTS)
+    return editor.xml
 
 
 def with_own_disks(xml: str) -> str:
     """Return a definition whose hard disks are not shared with other guests."""
-    text = DomainText(xml)
-    for mark in text.find("devices/disk/shareable"):
-        text.remove(mark)
-    return text.text
+    editor = DomainEditor(xml)
+    remove(*editor.find("devices/disk/shareable"))
+    return editor.xml
 
 
 def read_genid(xml: str) -> str:
@@ -96,10 +98,10 @@ def name_genid_property(genid: str) -> str:
 
 def with_genid(xml: str, genid: str) -> str:
     """Return a definition with this generation id, if it has a fixed one; libvirt renews an empty one by itself."""
-    text = DomainText(xml)
+    editor = DomainEditor(xml)
     if read_genid(xml):
-        text.set_value("genid", genid)
-    return text.text
+        editor.set_value("genid", genid)
+    return editor.xml
 
 
 def follow_genid(xml: str, current: str) -> str:
@@ -110,23 +112,19 @@ def follow_genid(xml: str, current: str) -> str:
 
 def without_firmware_paths(xml: str) -> str:
     """Return a definition whose UEFI variables and emulated TPM are where libvirt puts them."""
-    text = DomainText(xml)
-    for nvram in text.find("os/nvram"):
-        kept = "".join(f" {key}='{html.escape(value)}'" for key, value in nvram.attributes.items() if key != "type")
-        text.replace(nvram, f"<nvram{kept}/>")
-    for backend in text.find("devices/tpm/backend"):
-        if backend.attributes.get("type") == "emulator":
-            for part in text.children(backend):
-                if part.path[-1] == "source":
-                    text.remove(part)
-    return text.text
+    editor = DomainEditor(xml)
+    for nvram in editor.find("os/nvram"):
+        remove_attributes(nvram, "type")
+        replace(nvram, make("nvram", **nvram.attrib))
+    remove(*editor.find("devices/tpm/backend[@type='emulator']/source"))
+    return editor.xml
 
 
 def with_nvram(xml: str, path: str) -> str:
     """Return a definition with UEFI whose variables are in this file."""
-    text = DomainText(xml)
-    if text.find("os/nvram"):
-        text.set_value("os/nvram", path)
+    editor = DomainEditor(xml)
+    if editor.find("os/nvram"):
+        editor.set_value("os/nvram", path)
     else:
-        text.insert_into(text.find("os")[0], f"<nvram>{html.escape(path)}</nvram>")
-    return text.text
+        prepend(editor.find("os")[0], make("nvram", path))
+    return editor.xml

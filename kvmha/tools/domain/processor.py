@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-import html
+from xml.etree import ElementTree
 
 from kvmha.policy.processors import CUSTOM, UNCHECKED_MODES, Cpu
 from kvmha.tools.domain import parse_number, parse_tree
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    insert_after,
+    make,
+    prepend,
+    remove,
+    remove_attributes,
+    remove_parts,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -34,14 +42,14 @@ def read_cpu(element: Element | None) -> Cpu:
 
 def format_cpu(cpu: Cpu) -> str:
     """Return a processor as an element of its own."""
-    return f"<cpu mode='{cpu.mode}'>{''.join(_format_parts(cpu))}</cpu>"
+    return ElementTree.tostring(make("cpu", *_make_parts(cpu), mode=cpu.mode), encoding="unicode")
 
 
-def _format_parts(cpu: Cpu) -> list[str]:
-    parts = [f"<model fallback='forbid'>{html.escape(cpu.model)}</model>"] if cpu.model else []
-    parts += [f"<vendor>{html.escape(cpu.vendor)}</vendor>"] if cpu.vendor else []
+def _make_parts(cpu: Cpu) -> list[Element]:
+    parts = [make("model", cpu.model, fallback="forbid")] if cpu.model else []
+    parts += [make("vendor", cpu.vendor)] if cpu.vendor else []
     for policy, names in (("require", cpu.required), ("disable", cpu.disabled)):
-        parts += [f"<feature policy='{policy}' name='{html.escape(name)}'/>" for name in names]
+        parts += [make("feature", policy=policy, name=name) for name in names]
     return parts
 
 
@@ -49,33 +57,28 @@ def set_cpu(xml: str, cpu: Cpu) -> str:
     """Return a definition with this processor, and the topology that it had."""
     if cpu == parse_cpu(xml):
         return xml
-    text = DomainText(xml)
-    if not text.find("cpu"):
-        text.insert_after((text.find("os") or text.find("name"))[0], "<cpu/>")
-        text = DomainText(text.text)
-    element = text.find("cpu")[0]
-    for name in ("mode", "match", "check", "migratable"):
-        text.remove_attribute(element, name)
-    for child in text.children(element):
+    editor = DomainEditor(xml)
+    if not editor.find("cpu"):
+        insert_after((editor.find("os") or editor.find("name"))[0], make("cpu"))
+    element = editor.find("cpu")[0]
+    remove_attributes(element, "match", "check", "migratable")
+    element.set("mode", cpu.mode)
+    remove_parts(element, ("model", "vendor", "feature"))
+    if cpu.mode not in UNCHECKED_MODES:
         # libvirt passes the host's cache and address size on only with its processor.
-        is_of_host = child.attributes.get("mode") == "passthrough" and cpu.mode not in UNCHECKED_MODES
-        if child.path[-1] in ("model", "vendor", "feature") or is_of_host:
-            text.remove(child)
-    text = DomainText(text.text)
-    text.set_attribute(text.find("cpu")[0], "mode", cpu.mode)
-    text = DomainText(text.text)
+        remove(*element.findall("*[@mode='passthrough']"))
     if cpu.model:
-        text.insert_into(text.find("cpu")[0], "\n    ".join(_format_parts(cpu)))
-    return text.text
+        prepend(element, *_make_parts(cpu))
+    return editor.xml
 
 
 def set_machine(xml: str, machine: str) -> str:
     """Return a definition with this machine type."""
-    text = DomainText(xml)
+    editor = DomainEditor(xml)
     if machine:
-        for element in text.find("os/type"):
-            text.set_attribute(element, "machine", machine)
-    return text.text
+        for element in editor.find("os/type"):
+            element.set("machine", machine)
+    return editor.xml
 
 
 def has_unlisted_ht(xml: str) -> bool:

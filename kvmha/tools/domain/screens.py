@@ -7,7 +7,14 @@ A screen that listens on an address, 127.0.0.1 too, gives its keyboard to every 
 from __future__ import annotations
 
 from kvmha.tools.domain import parse_tree
-from kvmha.tools.domain.text import DomainText
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    insert_after,
+    make,
+    prepend,
+    remove_attributes,
+    remove_parts,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,23 +33,16 @@ def without_listeners(xml: str) -> str:
 
     A guest with SPICE alone also gets VNC, for kvmha guest console; not with OpenGL, beside which QEMU has no VNC.
     """
-    text = DomainText(xml)
-    screens = [screen for screen in text.find("devices/graphics") if screen.attributes.get("type") in KINDS]
+    editor = DomainEditor(xml)
+    screens = [screen for screen in editor.find("devices/graphics") if screen.get("type") in KINDS]
     for screen in screens:
-        for name in LISTENING:
-            text.remove_attribute(screen, name)
-        for child in text.children(screen):
-            if child.path[-1] in ("listen", "channel"):
-                text.remove(child)
-    # An element without an end tag is rewritten as a whole, so that is a step of its own.
-    text = DomainText(text.text)
-    screens = [screen for screen in text.find("devices/graphics") if screen.attributes.get("type") in KINDS]
-    for screen in screens:
-        text.insert_into(screen, NO_LISTENER)
-    has_opengl = parse_tree(xml).find("devices/graphics/gl[@enable='yes']") is not None
-    if [screen.attributes["type"] for screen in screens] == ["spice"] and not has_opengl:
-        text.insert_after(screens[0], f"<graphics type='vnc'>{NO_LISTENER}</graphics>")
-    return text.text
+        remove_attributes(screen, *LISTENING)
+        remove_parts(screen, ("listen", "channel"))
+        prepend(screen, make("listen", type="none"))
+    has_opengl = bool(editor.find("devices/graphics/gl[@enable='yes']"))
+    if [screen.get("type") for screen in screens] == ["spice"] and not has_opengl:
+        insert_after(screens[0], make("graphics", make("listen", type="none"), type="vnc"))
+    return editor.xml
 
 
 def find_open_screens(xml: str) -> tuple[str, ...]:

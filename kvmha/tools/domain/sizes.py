@@ -10,8 +10,14 @@ from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
+from kvmha.tools.domain.editor import (
+    DomainEditor,
+    insert_after,
+    make,
+    prepend,
+    remove,
+)
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus, size_kib
-from kvmha.tools.domain.text import DomainText
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -77,15 +83,14 @@ def _count_addresses_mib(bits: int) -> int:
     return min(1 << (bits - 20), AMD_HOLE_MIB) - OTHER_ADDRESSES_MIB
 
 
-def _set_memory_room(text: DomainText, mib: int, bits: int) -> None:
+def _set_memory_room(editor: DomainEditor, mib: int, bits: int) -> None:
     """Give a guest with this memory the room that such addresses reach: first fewer slots, then less, then none."""
     addresses = _count_addresses_mib(bits)
     most = min(8 * mib, mib + MOST_ADDED_MIB, addresses - LEAST_SLOTS * GIB)
     if most > mib:
-        text.set_value("maxMemory", str(most), slots=str(min(SLOTS, (addresses - most) // GIB)), unit="MiB")
+        editor.set_value("maxMemory", str(most), slots=str(min(SLOTS, (addresses - most) // GIB)), unit="MiB")
     else:
-        for element in text.find("maxMemory"):
-            text.remove(element)
+        remove(*editor.find("maxMemory"))
 
 
 def is_addressable(xml: str, bits: int) -> bool:
@@ -97,10 +102,10 @@ def is_addressable(xml: str, bits: int) -> bool:
 
 def with_addressable_room(xml: str, bits: int) -> str:
     """Return a new guest's definition with no more room for memory than addresses of that many bits reach."""
-    text = DomainText(xml)
+    editor = DomainEditor(xml)
     if not is_addressable(xml, bits):
-        _set_memory_room(text, parse_room(xml).memory_mib, bits)
-    return text.text
+        _set_memory_room(editor, parse_room(xml).memory_mib, bits)
+    return editor.xml
 
 
 def _choose_most_vcpus(count: int) -> int:
@@ -109,21 +114,18 @@ def _choose_most_vcpus(count: int) -> int:
 
 def with_room(xml: str) -> str:
     """Return a definition that has neither a topology nor NUMA cells with room for more memory and processors."""
-    text = DomainText(xml)
+    editor = DomainEditor(xml)
     room = parse_room(xml)
     most = _choose_most_vcpus(room.vcpus)
-    _set_memory_room(text, room.memory_mib, FEWEST_BITS if room.memory_mib <= SMALL_MIB else MODEL_BITS)
-    text.set_value("vcpu", str(most), current=str(room.vcpus))
+    _set_memory_room(editor, room.memory_mib, FEWEST_BITS if room.memory_mib <= SMALL_MIB else MODEL_BITS)
+    editor.set_value("vcpu", str(most), current=str(room.vcpus))
     # Cores, as Windows for desktops uses two sockets at most.
-    inner = (
-        f"<topology sockets='1' cores='{most}' threads='1'/>"
-        f"<numa><cell id='0' cpus='0-{most - 1}' memory='{room.memory_mib}' unit='MiB'/></numa>"
-    )
-    for cpu in text.find("cpu"):
-        text.insert_into(cpu, inner)
-    if not text.find("cpu"):
-        text.insert_after(text.find("os")[0], f"<cpu>{inner}</cpu>")
-    return text.text
+    topology = make("topology", sockets="1", cores=str(most), threads="1")
+    cell = make("cell", id="0", cpus=f"0-{most - 1}", memory=str(room.memory_mib), unit="MiB")
+    if not editor.find("cpu"):
+        insert_after(editor.find("os")[0], make("cpu"))
+    prepend(editor.find("cpu")[0], topology, make("numa", cell))
+    return editor.xml
 
 
 def _has_one_cell(domain: Element) -> bool:
@@ -145,56 +147,54 @@ def _are_plugged_in_order(domain: Element) -> bool:
 
 def set_memory(xml: str, mib: int) -> str:
     """Return the definition with this memory, all of it there from the start. Raises SizeError."""
-    text = DomainText(xml)
+    editor = DomainEditor(xml)
     domain = parse_tree(xml)
-    if (text.find("cpu/numa/cell") or text.find("maxMemory")) and not _has_one_cell(domain):
+    if (editor.find("cpu/numa/cell") or editor.find("maxMemory")) and not _has_one_cell(domain):
         raise SizeError("its memory is divided among <numa> cells or memory devices")
-    for module in text.find("devices/memory"):
-        text.remove(module)
-    for cell in text.find("cpu/numa/cell"):
-        text.set_attribute(cell, "memory", str(mib))
-        text.set_attribute(cell, "unit", "MiB")
+    remove(*editor.find("devices/memory"))
+    for cell in editor.find("cpu/numa/cell"):
+        cell.set("memory", str(mib))
+        cell.set("unit", "MiB")
     # QEMU refuses slots without room.
-    if text.find("maxMemory") and size_kib(domain.find("maxMemory")) <= mib * 1024:
+    if editor.find("maxMemory") and size_kib(domain.find("maxMemory")) <= mib * 1024:
         # It may be on an old processor, unless it is too large for one even without room.
         may_be_old = is_addressable(xml, FEWEST_BITS) and mib <= _count_addresses_mib(FEWEST_BITS) + 2 * GIB
-        _set_memory_room(text, mib, FEWEST_BITS if may_be_old else MODEL_BITS)
-    text.set_value("memory", str(mib), unit="MiB")
-    if text.find("currentMemory"):
-        text.set_value("currentMemory", str(mib), unit="MiB")
-    return text.text
+        _set_memory_room(editor, mib, FEWEST_BITS if may_be_old else MODEL_BITS)
+    editor.set_value("memory", str(mib), unit="MiB")
+    if editor.find("currentMemory"):
+        editor.set_value("currentMemory", str(mib), unit="MiB")
+    return editor.xml
 
 
 def set_vcpus(xml: str, count: int) -> str:
     """Return the definition with this number of virtual CPUs, and the room that it had. Raises SizeError."""
-    text = DomainText(xml)
+    editor = DomainEditor(xml)
     domain = parse_tree(xml)
     most = _count_all_vcpus(domain)
     topology = domain.find("cpu/topology")
     has_only_cores = topology is None or parse_number(topology.get("cores", "")) == most
     is_stretchable = has_only_cores and _has_one_cell(domain)
     fits = count <= most and (is_stretchable or bool(find_attribute(domain, "vcpu", "current")))
-    cells = text.find("cpu/numa/cell")
+    cells = editor.find("cpu/numa/cell")
     if not _are_plugged_in_order(domain) or (len(cells) > 1 and not fits):
         raise SizeError("its virtual CPUs are divided among <numa> cells, or listed in <vcpus>")
-    for listed in text.find("vcpus"):
-        text.remove(listed)
+    remove(*editor.find("vcpus"))
     if fits:
-        text.set_value("vcpu", str(most), current=str(count))
+        editor.set_value("vcpu", str(most), current=str(count))
     elif is_stretchable:
         most = _choose_most_vcpus(count)
-        text.set_value("vcpu", str(most), current=str(count))
-        for element in text.find("cpu/topology"):
-            text.set_attribute(element, "cores", str(most))
-        text.set_attribute(text.find("cpu/numa/cell")[0], "cpus", f"0-{most - 1}")
+        editor.set_value("vcpu", str(most), current=str(count))
+        for element in editor.find("cpu/topology"):
+            element.set("cores", str(most))
+        editor.find("cpu/numa/cell")[0].set("cpus", f"0-{most - 1}")
     else:
-        text.set_value("vcpu", str(count), current=None)
-        for element in text.find("cpu/topology"):
-            for name, number in _divide_vcpus(element.attributes, count).items():
-                text.set_attribute(element, name, str(number))
+        editor.set_value("vcpu", str(count), current=None)
+        for element in editor.find("cpu/topology"):
+            for name, number in _divide_vcpus(element.attrib, count).items():
+                element.set(name, str(number))
         for cell in cells:
-            text.set_attribute(cell, "cpus", f"0-{count - 1}")
-    return text.text
+            cell.set("cpus", f"0-{count - 1}")
+    return editor.xml
 
 
 def _divide_vcpus(topology: Mapping[str, str], count: int) -> dict[str, int]:

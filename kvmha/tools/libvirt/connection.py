@@ -7,6 +7,7 @@ say nothing about any guest.
 
 from __future__ import annotations
 
+from kvmha import module_finder
 from kvmha.host import CommandError, CommandMissing, CommandTimeout
 from kvmha.tools.libvirt.traced_binding import with_trace
 
@@ -127,18 +128,8 @@ def import_binding() -> None:
 
 
 def binding() -> Any:
-    """Import the binding, which agents started with -S find only after site has run: the system's, or pip's."""
-    import sys
-
-    if sys.flags.no_site and "site" not in sys.modules:
-        import os
-        import site
-
-        import kvmha
-
-        site.main()
-        # The agents' library is a link into the folder where pip has put its other packages too.
-        sys.path.append(os.path.dirname(os.path.realpath(kvmha.__path__[0])))
+    """Import the binding. Raises LibvirtMissing."""
+    module_finder.add_libraries()
     try:
         import libvirt
     except ImportError as error:

@@ -360,7 +360,11 @@ def _migration_parameters(libvirt: Any, order: Migration) -> dict[str, Any]:
 
 
 def remove_mark(xml: str) -> str:
-    """Return a definition without its marks, as it was before the guest moved or was paused."""
+    """Return a definition without its marks, as it was before the guest moved or was paused.
+
+    The rest must stay libvirt's own bytes, which lxml would respell: a stop compares them with the digest that the
+    start has recorded, and with the user's file, and writes over that file if they differ.
+    """
     import re
 
     bare, count = re.subn(rf"\s*<({GUEST_MARK}|{NO_ROOM_MARK}|{SHUTDOWN_MARK}) [^>]*/>", "", xml)
@@ -369,10 +373,13 @@ def remove_mark(xml: str) -> str:
 
 def remove_note(xml: str) -> str:
     """Return a running guest's definition without the note on its migrations."""
-    import re
+    if URI not in xml:
+        return xml
+    from kvmha.tools.domain.editor import DomainEditor
 
-    note = re.compile(rf"\s*<{KEY}:{ELEMENT} .*?</{KEY}:{ELEMENT}>", re.DOTALL)
-    return re.sub(r"\s*<metadata>\s*</metadata>", "", note.sub("", xml)) if note.search(xml) else xml
+    editor = DomainEditor(xml)
+    editor.remove_metadata(URI)
+    return editor.xml
 
 
 def parse_dirty_rate(stats: dict[str, Any], measured: int, since: float, boot: float = float("inf")) -> float | None:

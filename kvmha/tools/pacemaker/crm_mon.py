@@ -171,9 +171,17 @@ def query_xml(host: Host, *, timeout: float) -> str:
 
     Raises CommandError, CommandFailed with the code DISCONNECTED where no cluster answers.
     """
-    import re
+    from xml.etree import ElementTree
 
-    return re.sub(r"<(pacemakerd|last_update) [^>]*>", "", host.run(*ARGV, timeout=timeout).out)
+    xml = host.run(*ARGV, timeout=timeout).out
+    try:
+        root = ElementTree.fromstring(xml)
+    except ElementTree.ParseError:
+        return xml
+    for summary in root.findall("summary"):
+        summary[:] = [part for part in summary if part.tag != "last_update"]
+    root[:] = [part for part in root if part.tag != "pacemakerd"]
+    return ElementTree.tostring(root, encoding="unicode")
 
 
 def parse(xml: str) -> ClusterStatus | None:

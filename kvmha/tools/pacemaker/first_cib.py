@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib.configuration_items import TRIAL
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
@@ -36,7 +37,10 @@ EMPTY_ARGV = ("cibadmin", "--empty")
 
 def fill(empty: str) -> str:
     """Return the configuration, from the output of EMPTY_ARGV."""
-    return empty.replace("<resources/>", RESOURCES).replace("<constraints/>", CONSTRAINTS)
+    root = cib.parse_tree(empty)
+    for section in cib.parse_tree(f"<cib><configuration>{RESOURCES}{CONSTRAINTS}</configuration></cib>")[0]:
+        root.findall(f"configuration/{section.tag}")[0].extend(list(section))
+    return cib.format_tree(root)
 
 
 def write(host: Host) -> None:

@@ -9,6 +9,7 @@ import pytest
 from kvmha.actions.admission import libvirt_access, room_check
 from kvmha.actions.guest_config import change, libvirt_domains
 from kvmha.cluster.description import cluster_yaml, render
+from kvmha.tools.domain.editor import respell
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.fakes import qemu_cmdline
@@ -31,7 +32,7 @@ def test_a_guest_is_added_with_definition_resource_and_size(cluster):
     assert (resource.meta["priority"], resource.utilization) == ("20", {"hv_memory": "1024", "cpu": "2"})
     assert [each.node for each in cluster.configuration.locations] == ["n2"]
     kept = stored(cluster)["web1"]
-    assert (kept.xml, kept.passwords) == (XML.replace(" passwd='secret1'", ""), {"vnc": "secret1"})
+    assert (kept.xml, kept.passwords) == (respell(XML.replace(" passwd='secret1'", "")), {"vnc": "secret1"})
     assert (kept.revision, kept.changed_on) == (1, "n1")
 
 
@@ -155,7 +156,7 @@ def test_guests_are_listed_and_shown(cluster, capsys):
         ["web1", "running", "on", "n1", "1024", "MiB", "2", "cluster"],
     ]
     assert run(cluster, "show", "web1", "--xml") == 0
-    assert capsys.readouterr().out == XML.replace(" passwd='secret1'", "")
+    assert capsys.readouterr().out == respell(XML.replace(" passwd='secret1'", ""))
     assert run(cluster, "show", "web9") == 2
     assert "no such guest: web9 (guests: db1, web1)" in capsys.readouterr().err
 
@@ -223,7 +224,7 @@ def test_a_definition_whose_resource_was_deleted_is_replaced(cluster, capsys):
 def test_a_tpm_that_would_be_lost_keeps_the_definition_in_libvirt(cluster, libvirts):
     domain = kept_domain(XML.replace("<devices>", TPM))
     libvirt = libvirts["n1"].keep(domain)
-    assert "persistent_state='yes'" in plan(cluster, "add", "web1").stored.xml
+    assert 'persistent_state="yes"' in plan(cluster, "add", "web1").stored.xml
     reason = libvirt_domains.release_domain(cluster, domain)
     assert "its TPM would lose its state at the next stop (after that stop: virsh undefine --keep-nvram" in reason
     assert libvirt.calls == ["disable_autostart web1"]

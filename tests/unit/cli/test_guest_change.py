@@ -50,7 +50,7 @@ def test_sizes_change_with_utilization_and_timeouts(added, capsys):
     assert now.params == before.params
     stop, old = ({op.name: op.timeout for op in each.operations}["migrate_to"] for each in (now, before))
     assert int(stop[:-1]) > int(old[:-1])
-    assert "<memory unit='MiB'>65536</memory>" in text(added)
+    assert '<memory unit="MiB">65536</memory>' in text(added)
     assert stored(added)["web1"].passwords == {"vnc": "secret1"}
     capsys.readouterr()
     assert run(added, "set", "web1", "memory=65536", "--json") == 0
@@ -179,7 +179,7 @@ def test_earlier_definitions_are_listed_and_taken_back(added, capsys):
     assert run(added, "log", "web1") == 0
     lines = capsys.readouterr().out.splitlines()
     assert [line.split(":")[0] for line in lines if not line.startswith(" ")] == ["revision 2", "revision 1"]
-    assert "    +  <memory unit='MiB'>2048</memory>" in lines
+    assert '    +  <memory unit="MiB">2048</memory>' in lines
     added.clock += 60
     change(added, "undo", "web1")
     assert ("1024" in text(added), stored(added)["web1"].revision) == (True, 3)

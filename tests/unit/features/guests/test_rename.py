@@ -11,6 +11,7 @@ from kvmha.cluster.description import cluster_yaml, render, stored_description
 from kvmha.features.backup import renamed_guest
 from kvmha.firmware.paths import NVRAM, NVRAM_FOLDER, parse_paths
 from kvmha.policy.pools import DELETING, READY, PoolDisk
+from kvmha.tools.domain.editor import respell
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks, resource_name
 from tests.unit.features.guests.commands import UUID, XML, files_of, put, refuses, run, take_out
@@ -119,4 +120,4 @@ def test_uefi_variables_are_shared_with_no_guest_of_either_name_also_after_an_un
     renamed = renamed_definition.rename(guest_cluster, xml, "shop")
     back = renamed_definition.rename(guest_cluster, renamed, "web1")
     assert [parse_paths(text)[NVRAM] for text in (renamed, back)] == [path, path]
-    assert [renamed_definition.follow_rename(xml, text) for text in (renamed, back)] == [renamed, back]
+    assert [respell(renamed_definition.follow_rename(xml, text)) for text in (renamed, back)] == [renamed, back]

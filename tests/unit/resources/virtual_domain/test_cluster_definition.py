@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from xml.sax.saxutils import quoteattr
 
 import pytest
@@ -51,8 +52,13 @@ def test_a_guest_starts_from_what_the_cluster_keeps(host, libvirt):
 def test_passwords_are_in_the_definition_that_libvirt_gets(host, libvirt):
     keep(host, definition(more="<devices><graphics type='vnc'/></devices>"), passwords={"vnc": "s3cret"})
     assert call(host, "start", GIVEN) == codes.SUCCESS
-    assert "type='vnc'" in libvirt.guests[0].xml
-    assert "passwd='s3cret'" in libvirt.guests[0].xml
+    assert '<graphics type="vnc" passwd="s3cret"/>' in libvirt.guests[0].xml
+
+
+def test_a_probe_and_a_stop_edit_nothing_and_so_need_no_lxml(host, libvirt, monkeypatch):
+    keep(host, definition(more="<devices><graphics type='vnc'/></devices>"), passwords={"vnc": "s3cret"})
+    monkeypatch.setitem(sys.modules, "lxml", None)
+    assert (call(host, "monitor", GIVEN), call(host, "stop", GIVEN)) == (codes.NOT_RUNNING, codes.SUCCESS)
 
 
 def test_a_domain_that_is_left_on_the_node_is_not_what_is_started(host, libvirt):

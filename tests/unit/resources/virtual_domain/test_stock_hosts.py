@@ -104,7 +104,7 @@ def test_a_file_that_waits_for_a_delegation_is_waited_for_and_a_lost_server_is_n
 def test_a_file_of_a_server_is_qemus_for_good(host, libvirt):
     assert call(host, "start") == codes.SUCCESS
     assert host.owners == {IMAGE: QEMU}
-    assert "<seclabel model='dac' relabel='no'/></source>" in libvirt.guests[0].xml
+    assert '<seclabel model="dac" relabel="no"/></source>' in libvirt.guests[0].xml
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ def test_the_images_below_an_overlay_are_named_if_their_formats_are_stated(host,
     top = {"backing-filename": "b.img", "full-backing-filename": "/data/b.img", **stated}
     host.commands[qemu_img.chain_argv("/data/b.snap2")] = json.dumps([top, {}])
     assert call(host, "start") == codes.SUCCESS
-    below = "<backingStore type='file'><format type='raw'/><source file='/data/b.img'/><backingStore/></backingStore>"
+    below = '<backingStore type="file"><format type="raw"/><source file="/data/b.img"/><backingStore/></backingStore>'
     assert (below in libvirt.guests[0].xml) if is_named else ("backingStore" not in libvirt.guests[0].xml)
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from kvmha.tools.domain import addresses, disk_order, needs, new_machine, parse_tree, stand_in
 from kvmha.tools.domain.differences import describe_differences
+from kvmha.tools.domain.editor import respell
 from kvmha.tools.domain.host_devices import UsbDevice
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.linux import usb_devices
@@ -84,7 +85,7 @@ def test_controllers_without_an_index_are_those_of_the_donor_in_their_order():
 )
 def test_a_bus_of_another_model_does_not_get_the_place_of_the_old_one(controller):
     text = f"<controller {controller}/>"
-    assert text in addresses.inherit(domain(text), KNOWN)
+    assert text.replace("'", '"') in addresses.inherit(domain(text), KNOWN)
 
 
 def test_usb_companions_are_known_without_the_master_that_libvirt_adds():
@@ -95,7 +96,7 @@ def test_usb_companions_are_known_without_the_master_that_libvirt_adds():
         tablet("<address type='usb' bus='0' port='1'/>"),
     )  # fmt: skip
     new = addresses.inherit(domain(usb("ehci1", ""), usb("uhci1", ""), tablet("")), given)
-    assert new == given.replace("<master startport='0'/>", "")
+    assert new == respell(given.replace("<master startport='0'/>", ""))
 
 
 def test_a_new_disk_and_a_seed_do_not_come_before_the_boot_disk_where_a_card_was():
@@ -106,7 +107,7 @@ def test_a_new_disk_and_a_seed_do_not_come_before_the_boot_disk_where_a_card_was
     assert disk_order.place_new_disks(more, less.replace(port(7), "")) == more
     root = "<controller type='pci' index='0' model='pci-root'/>"
     old = domain(root, disk("/a", "vda", at(0, 4)), card(2, at(0, 5)), disk("/b", "vdb"), machine="pc")
-    assert disk("/b", "vdb", at(0, 6)) in disk_order.place_new_disks(old)
+    assert disk("/b", "vdb", at(0, 6)).replace("'", '"') in disk_order.place_new_disks(old)
 
 
 def test_another_chipset_inherits_nothing():

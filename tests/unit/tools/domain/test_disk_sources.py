@@ -1,10 +1,11 @@
-"""Disks of a definition that go where the running guest has them, in a text that stays as it was."""
+"""Disks of a definition that go where the running guest has them; comments and indentation stay."""
 
 from __future__ import annotations
 
 import pytest
 
 from kvmha.tools.domain.disk_sources import move_disks
+from kvmha.tools.domain.editor import respell
 
 XML = """<domain type='kvm'>  <!-- für Anna -->
   <devices>
@@ -39,14 +40,14 @@ def test_a_snapshot_changes_the_image_and_its_format():
         .replace("<source file='/srv/a&amp;b.img'/>", '<source file="/srv/a&amp;b.snap"/>')
         .replace("\n      <backingStore/>", "")
     )
-    assert move_disks(XML, RUNNING, {"vda"}) == expected
+    assert move_disks(XML, RUNNING, {"vda"}) == respell(expected)
 
 
 def test_a_copy_to_a_device_changes_the_kind_of_the_disk():
     old = """<disk device="disk"><source file="/srv/data.img"><seclabel model='dac' relabel='no'/></source>"""
-    new = """<disk type='block' device="disk"><driver name="qemu" type="qcow2"/><source dev="/dev/vg0/data"/>"""
+    new = """<disk device="disk" type="block"><driver name="qemu" type="qcow2"/><source dev="/dev/vg0/data"/>"""
     assert old in XML
-    assert move_disks(XML, RUNNING, {"vdb"}) == XML.replace(old, new)
+    assert move_disks(XML, RUNNING, {"vdb"}) == respell(XML.replace(old, new))
 
 
 def test_several_disks_change_together():

@@ -6,6 +6,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from kvmha.tools.domain.editor import respell
 from kvmha.tools.domain.graphics_passwords import put_back, take_out
 
 XML = """<?xml version='1.0' encoding='ISO-8859-1'?>
@@ -24,14 +25,15 @@ WITH = XML.format(vnc="passwd = 'a&lt;b&amp;\"ü'  ", spice=' passwd="s3cret"')
 
 
 def passwords_in(xml):
-    root = ElementTree.fromstring(xml.partition("?>")[2])
+    root = ElementTree.fromstring(xml)
     return {display.get("type"): display.get("passwd") for display in root.iter("graphics")}
 
 
 def test_passwords_are_taken_out_and_the_rest_stays_as_it_was():
     xml, passwords = take_out(WITH)
     assert passwords == {"vnc": 'a<b&"ü', "spice": "s3cret"}
-    assert xml == WITH.replace("\n              passwd = 'a&lt;b&amp;\"ü'", "").replace(' passwd="s3cret"', "")
+    assert xml == respell(XML.format(vnc="", spice=""))
+    assert "<!-- für Anna: <graphics type='vnc' passwd='old'/> -->" in xml
     assert passwords_in(xml) == {"vnc": None, "spice": None}
 
 
@@ -52,7 +54,7 @@ def test_a_definition_without_passwords_stays_as_it_is():
 def test_an_empty_password_locks_a_display_and_is_kept():
     xml, passwords = take_out("<domain><devices><graphics type='vnc' passwd=''/></devices></domain>")
     assert passwords == {"vnc": ""}
-    assert "passwd=''" in put_back(xml, passwords)
+    assert 'passwd=""' in put_back(xml, passwords)
 
 
 def test_a_password_that_the_definition_has_itself_counts():
@@ -64,6 +66,6 @@ def test_a_password_that_the_definition_has_itself_counts():
 def test_of_two_displays_of_one_type_no_password_stays_in_the_text(second):
     display = "<graphics type='vnc' passwd='{}'/>"
     xml, passwords = take_out(f"<domain><devices>{display.format('one')}{display.format(second)}</devices></domain>")
-    assert xml == "<domain><devices><graphics type='vnc'/><graphics type='vnc'/></devices></domain>"
+    assert xml == '<domain><devices><graphics type="vnc"/><graphics type="vnc"/></devices></domain>'
     assert passwords == {"vnc": "one"}
-    assert put_back(xml, passwords).count("passwd='one'") == 2
+    assert put_back(xml, passwords).count('passwd="one"') == 2

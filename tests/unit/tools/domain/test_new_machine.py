@@ -46,7 +46,7 @@ def test_nothing_of_the_origin_is_left():
 def test_what_the_guest_sees_stays():
     disk = parse_hard_disks(CLONE)["sda"]
     assert (disk.path, disk.image.image_format, disk.error_policy) == ("/srv/copy.qcow2", "qcow2", "stop")
-    kept = ('bus="scsi"', "<boot order", "/srv/tools.iso", "the shop", "passwd='example'", "VARS.fd", 'name="agent"')
+    kept = ('bus="scsi"', "<boot order", "/srv/tools.iso", "the shop", 'passwd="example"', "VARS.fd", 'name="agent"')
     assert [word for word in kept if word not in CLONE] == []
 
 

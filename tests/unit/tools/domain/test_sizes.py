@@ -7,6 +7,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.tools.domain import differences, sizes
+from kvmha.tools.domain.editor import respell
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 
 PLAIN = """\
@@ -30,20 +31,20 @@ MODULE = (
 
 LIST = "<vcpus><vcpu id='0' enabled='yes'/><vcpu id='1' enabled='yes'/><vcpu id='2' enabled='no'/></vcpus>"
 
-GROWN = ROOMY.replace("</devices>", f"{MODULE}</devices>{LIST}").replace("'GiB'>1<", "'GiB'>2<")
+GROWN = ROOMY.replace("<devices/>", f"<devices>{MODULE}</devices>{LIST}").replace('"GiB">1<', '"GiB">2<')
 """As libvirt shows it after 1 GiB was plugged in."""
 
 
 def test_sizes_change_in_place():
     expected = PLAIN.replace("'GiB'>1<", "'MiB'>4096<").replace(">2<", ">4<")
-    assert sizes.set_vcpus(sizes.set_memory(PLAIN, 4096), 4) == expected
+    assert sizes.set_vcpus(sizes.set_memory(PLAIN, 4096), 4) == respell(expected)
 
 
 def test_a_missing_size_is_added():
     assert sizes.set_vcpus("<domain><name>a</name></domain>", 2) == "<domain><name>a</name><vcpu>2</vcpu></domain>"
 
 
-@pytest.mark.parametrize(("count", "element"), [(1, "<vcpu current='1'>4</vcpu>"), (5, "<vcpu>5</vcpu>")])
+@pytest.mark.parametrize(("count", "element"), [(1, '<vcpu current="1">4</vcpu>'), (5, "<vcpu>5</vcpu>")])
 def test_spare_processors_stay_while_they_are_enough(count, element):
     assert element in sizes.set_vcpus("<domain><name>a</name><vcpu current='2'>4</vcpu></domain>", count)
 
@@ -68,7 +69,8 @@ def test_a_size_that_stands_twice_is_refused(change, inside):
 )
 def test_a_plain_topology_follows_the_number(before, count, after):
     text = "<domain><name>a</name><vcpu>{}</vcpu><cpu><topology sockets='{}' cores='{}' threads='{}'/></cpu></domain>"
-    assert sizes.set_vcpus(text.format(before[0] * before[1] * before[2], *before), count) == text.format(count, *after)
+    changed = sizes.set_vcpus(text.format(before[0] * before[1] * before[2], *before), count)
+    assert changed == respell(text.format(count, *after))
 
 
 def test_room_is_not_counted():
@@ -86,8 +88,8 @@ def test_any_size_keeps_a_definition_whole(xml, mib, count):
     room = sizes.parse_room(changed)
     assert (room.memory_mib, parse_memory(changed).mib, room.vcpus, room.free_slot) == (mib, mib, count, 0)
     assert room.most_memory_mib > mib
-    assert f"cores='{room.most_vcpus}'" in changed
-    assert f"cpus='0-{room.most_vcpus - 1}'" in changed
+    assert f'cores="{room.most_vcpus}"' in changed
+    assert f'cpus="0-{room.most_vcpus - 1}"' in changed
 
 
 def test_memory_that_came_later_is_no_difference():

@@ -1,4 +1,4 @@
-"""Values in a definition change, and the rest of the text stays."""
+"""What libvirt would invent at each start is written into a definition."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ import re
 
 import pytest
 
-from kvmha.tools.domain import parse_identity
-from kvmha.tools.domain import text as domain_text
+from kvmha.tools.domain import completion, editor, parse_identity
 
 XML = """<?xml version="1.0"?>
 <!-- the shop's server -->
@@ -36,8 +35,8 @@ UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 
 def complete(xml: str, earlier: str = "<domain/>") -> tuple[str, tuple[str, ...]]:
     macs = (f"52:54:00:00:00:0{number}" for number in (0, 2, 4))
-    return domain_text.complete(
-        xml, domain_text.read_identity(earlier), uuid=lambda: UUID, mac=lambda: next(macs), machine=lambda: "pc-q35-7.2"
+    return completion.complete(
+        xml, completion.read_identity(earlier), uuid=lambda: UUID, mac=lambda: next(macs), machine=lambda: "pc-q35-7.2"
     )
 
 
@@ -47,7 +46,8 @@ def test_what_libvirt_would_invent_is_written_down_and_the_rest_stays():
     expected = expected.replace("<source bridge", "<mac address='52:54:00:00:00:00'/>\n      <source bridge")
     expected = expected.replace("type='user'/>", "type='user'><mac address='52:54:00:00:00:02'/></interface>")
     expected = expected.replace('machine="q35"', 'machine="pc-q35-7.2"')
-    assert text == expected.replace("<backend", "<backend persistent_state='yes'")
+    expected = expected.replace("'2.0'", "'2.0' persistent_state='yes'")
+    assert text == editor.respell(expected)
     assert notes == (
         f"UUID {UUID}", "MAC address 52:54:00:00:00:00", "MAC address 52:54:00:00:00:02", "machine type pc-q35-7.2",
         "persistent_state of its TPM",
@@ -58,11 +58,11 @@ def test_what_libvirt_would_invent_is_written_down_and_the_rest_stays():
 def test_what_comes_from_the_earlier_definition_is_told_from_what_is_new():
     earlier = complete(XML)[0]
     notes = complete(XML, earlier)[1]
-    assert set(notes) - domain_text.list_inherited_notes(earlier) == {"persistent_state of its TPM"}
+    assert set(notes) - completion.list_inherited_notes(earlier) == {"persistent_state of its TPM"}
 
 
 def test_the_identity_is_what_was_completed():
-    known = domain_text.read_identity(complete(XML)[0])
+    known = completion.read_identity(complete(XML)[0])
     assert (known.uuid, known.machine) == (UUID, "pc-q35-7.2")
     assert [card.mac[-2:] for card in known.cards] == ["00", "07", "02"]
 
@@ -106,14 +106,14 @@ def cards(*words):
     ],
 )
 def test_a_card_keeps_its_address_when_another_comes_or_goes(before, after, expected):
-    known = domain_text.read_identity(complete(cards(*after.split()), cards(*before.split()))[0])
+    known = completion.read_identity(complete(cards(*after.split()), cards(*before.split()))[0])
     assert [card.mac[-2:] for card in known.cards] == expected.split()
 
 
 def test_another_family_of_machines_is_not_replaced_by_the_old_one():
     earlier = XML.replace("q35", "pc-i440fx-6.2")
-    assert domain_text.read_identity(complete(XML, earlier)[0]).machine == "pc-q35-7.2"
-    assert domain_text.read_identity(complete(XML.replace("q35", "pc"), earlier)[0]).machine == "pc-i440fx-6.2"
+    assert completion.read_identity(complete(XML, earlier)[0]).machine == "pc-q35-7.2"
+    assert completion.read_identity(complete(XML.replace("q35", "pc"), earlier)[0]).machine == "pc-i440fx-6.2"
 
 
 def test_an_exact_machine_type_stays():
