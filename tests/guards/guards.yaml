@@ -2345,6 +2345,38 @@ update-gates:
   tests:
     - sim/test_update.py::test_nothing_begins_while_a_gate_is_closed
 
+upgrade-with-drbd-primary:
+  harm: an upgrade removes the agent of a running resource, whose guest is then stopped and its node fenced
+  file: upgrade_check.sh
+  text: 'if [ -n "$primaries" ]; then'
+  instead: 'if false; then'
+  tests:
+    - unit/test_upgrade_check.py::test_a_cluster_with_a_drbd_primary_is_refused
+
+upgrade-jumps:
+  harm: a node runs beside one of a release whose claims and fencing it does not know
+  file: upgrade_check.sh
+  text: 'if says "$node" runs && is_too_old "$node"; then'
+  instead: 'if false; then'
+  tests:
+    - unit/test_upgrade_check.py::test_only_a_stopped_cluster_may_jump
+
+upgrade-beside-silent-peer:
+  harm: a stopped node jumps while a peer that it cannot ask runs the old release
+  file: upgrade_check.sh
+  text: 'elif ! says "$node" answers &&'
+  instead: 'elif false &&'
+  tests:
+    - unit/test_upgrade_check.py::test_only_a_stopped_cluster_may_jump
+
+install-agents-checks-upgrade:
+  harm: pip's copy is linked into a cluster that the packages would refuse
+  file: installation.py
+  text: 'if done.rc:'
+  instead: 'if False:'
+  tests:
+    - unit/test_upgrade_check.py::test_install_agents_refuses_and_links_nothing
+
 update-node-empty:
   harm: an update reboots a node on which a guest still runs
   file: features/update/guest_moves.py
