@@ -32,7 +32,7 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, guest_order, own_properties
 from tests.sim import clusters, invariants, pair, programs, sites
 from tests.sim.formats import record, storage
-from tests.sim.guests import END, REWIND, STOP
+from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.tools import timers
 from tests.sim.tools.services import Services
 
@@ -131,8 +131,10 @@ def test_a_backup_or_snapshot_is_restored(name, verb, guest):
     (system,) = (each for each in world.guests.by_uuid.values() if guest in each.names)
     before = system.booted_with["vda"]
     node = invariants.find_places(world)[guest]
-    world.guests.allow(guest, END, STOP, REWIND)
-    for line in (f"guest stop {guest}", f"{verb} restore {guest} --confirm {guest}", f"guest start {guest}"):
+    world.guests.allow(guest, END, STOP, REWIND, DROP)
+    # These have got a disk since their snapshot.
+    options = f"--confirm {guest}" + " --with-definition" * (name in PAIRS[1:])
+    for line in (f"guest stop {guest}", f"{verb} restore {guest} {options}", f"guest start {guest}"):
         world.kvmha(node, line, rc=0)
     assert 0 < find_last_record(system.booted_with["vda"]) < find_last_record(before)
 
