@@ -5,9 +5,9 @@ from __future__ import annotations
 import getpass
 import json
 import sys
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.cli import output
 from kvmha.cli.backup_choice import choose, format_backup
 from kvmha.cli.output import start_report
@@ -69,12 +69,16 @@ def _list(args: argparse.Namespace, entries: list[Entry]) -> None:
     if args.json:
         print(json.dumps(plain(entries), indent=2))
     else:
-        rows = ((each.mode, str(each.size), _format_time(each.changed_at), _show(each.name)) for each in entries)
+        rows = (
+            (
+                each.mode,
+                str(each.size),
+                dates.format_local(each.changed_at, dates.MINUTE) if each.changed_at > 0 else dates.NO_TIME,
+                _show(each.name),
+            )
+            for each in entries
+        )
         output.print_table(("mode", "bytes", "changed at", "name"), rows)
-
-
-def _format_time(at: int) -> str:
-    return time.strftime("%Y-%m-%d %H:%M", time.localtime(at)) if 0 < at < 1 << 37 else "-"
 
 
 def _show(text: str) -> str:

@@ -6,9 +6,9 @@ import difflib
 import functools
 import json
 import sys
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import claims, unfinished
 from kvmha.actions.guest_config.guest_store import query_cluster
@@ -93,7 +93,7 @@ def show_guest(args: argparse.Namespace, host: Host) -> int:
     else:
         print(f"{guest.name}: {_format_state(guest)}")
         if guest.revision:
-            at = time.strftime("%Y-%m-%d %H:%M", time.localtime(guest.changed_at))
+            at = dates.format_local(guest.changed_at, dates.MINUTE)
             print(f"definition: revision {guest.revision}, by {guest.changed_by} on {guest.changed_on}, {at}")
         else:
             print(f"definition: {guest.definition}")
@@ -115,7 +115,7 @@ def print_log(args: argparse.Namespace, host: Host) -> int:
         print(json.dumps({"revisions": plain([each.replace(passwords={}) for each in revisions])}))
         return 0
     for number, kept in enumerate(revisions):
-        at = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(kept.changed_at))
+        at = dates.format_local(kept.changed_at)
         print(f"revision {kept.revision}: {at} by {kept.changed_by} on {kept.changed_on}")
         if number + 1 < len(revisions):
             for line in _changed_lines(revisions[number + 1].xml, kept.xml):

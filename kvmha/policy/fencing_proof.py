@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 
-from kvmha.policy.formats import format_age as format_age
 from kvmha.policy.formats import format_count
 from kvmha.policy.units import CLOCK_AHEAD_S as CLOCK_AHEAD_S
 from kvmha.policy.units import DAY_S

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy import guest_performance
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -120,7 +121,7 @@ def _compare_traits(before: GuestTraits | None, after: GuestTraits | None) -> It
         parts = [f"without {', '.join(missing)}"] if missing else []
         parts += [f"with {', '.join(added)}"] if added else []
         if parts:
-            yield MigrationFinding(code=code, said=f"{subject} now {' and '.join(parts)}")
+            yield MigrationFinding(code=code, said=f"{subject} now {format_list(parts)}")
 
 
 def _compare_measured(before: GuestCondition, after: GuestCondition) -> Iterator[MigrationFinding]:

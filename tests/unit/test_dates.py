@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 
 import pytest
@@ -27,3 +28,9 @@ def test_only_the_local_time_follows_the_zone(east):
 @pytest.mark.parametrize("at", [1e30, -1e30, float("inf"), float("nan")])
 def test_what_is_no_time_is_a_dash(at):
     assert (dates.format_local(at), dates.format_utc(at)) == ("-", "-")
+
+
+def test_no_other_module_formats_a_time_unless_for_a_foreign_program(checkout):
+    library = checkout / "kvmha"
+    paths = (path for path in library.rglob("*.py") if library / "tools" not in path.parents)
+    assert [path for path in paths if re.search(r"strftime|\w:%Y", path.read_text())] == [library / "dates.py"]

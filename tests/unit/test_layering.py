@@ -116,6 +116,7 @@ IMPURE = {"os", "time", "subprocess", "datetime", "random", "socket", "pathlib",
 ONLY_IN = {
     "libvirt": {"kvmha.tools.libvirt.connection", "kvmha.tools.libvirt.shutdown_watch"},
     "libvirt_qemu": {"kvmha.tools.libvirt.traced_binding", "kvmha.tools.libvirt.shutdown_watch"},
+    "jinja2": {"kvmha.cluster.description.render", "kvmha.cluster.html.rendering"},
     "lxml": {"kvmha.tools.pacemaker.cib", "kvmha.tools.domain.editor", "kvmha.tools.vmware.ovf"},
     "psutil": {"kvmha.tools.linux.capacity", "kvmha.tools.linux.processes", "kvmha.tools.network.cards"},
     **{name: {"kvmha.host"} for name in ("subprocess", "multiprocessing", "pty", "_posixsubprocess", "asyncio")},

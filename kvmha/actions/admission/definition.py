@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.admission import device_addresses, libvirt_access
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError
+from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import QEMU_ARGUMENTS, completion, editor, graphics_passwords, parse_identity, parse_tree
@@ -76,7 +77,7 @@ def parse(xml: str, source: str) -> Definition:
         raise UserError(about(source, f"not a guest's definition: {error} (expected libvirt's domain XML)")) from None
     kind = parse_tree(xml).get("type", "")
     if kind not in TYPES:
-        raise UserError(about(source, f"type of the domain: {kind or 'none'} (expected {' or '.join(TYPES)})"))
+        raise UserError(about(source, f"type of the domain: {kind or 'none'} (expected {format_list(TYPES, 'or')})"))
     if not identity.name.isprintable() or "/" in identity.name or identity.name != identity.name.strip():
         expected = "one line without /, and without spaces at its ends"
         raise UserError(about(source, f"<name>: not valid: {json.dumps(identity.name)} (expected {expected})"))

@@ -9,17 +9,17 @@ from __future__ import annotations
 
 import functools
 import hashlib
-import time
 import uuid
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.actions.admission import conflicts, definition, libvirt_access, safety
 from kvmha.actions.guest_config import change, guest_fields
 from kvmha.actions.guest_config.addition import Addition, add_planned
 from kvmha.actions.pools import held_disks
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.errors import UserError, advise_again
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.formats import format_bytes, format_list
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING, MADE, MAKING
 from kvmha.record import Record
@@ -143,7 +143,7 @@ class PoolGuest:
         return f"{self._source} has changed since" if stamp != now else ""
 
     def _refuse_existing(self, disk: PoolDisk | None, problem: str) -> NoReturn:
-        since = time.strftime(" since %Y-%m-%d %H:%M", time.localtime(disk.made_at)) if disk else ""
+        since = f" since {dates.format_local(disk.made_at, dates.MINUTE)}" if disk else ""
         raise UserError(about(self.name, f"exists already{since}, and {problem}"), _advise_removal(self.name))
 
     def refuse_other_order(self, *, trusts_unknown: bool = False, other: str = "with other arguments") -> None:
@@ -236,7 +236,7 @@ class PoolGuest:
             if not nodes or planned.guest.prefers not in (None, *own):
                 field = f"prefers: {planned.guest.prefers}" if nodes else f"nodes: {', '.join(allowed)}"
                 raise UserError(
-                    about(self.name, f"{field}: no access to pool {pool} there (expected {' or '.join(own)})")
+                    about(self.name, f"{field}: no access to pool {pool} there (expected {format_list(own, 'or')})")
                 )
         if nodes != allowed:
             others = [field for field in self._fields if guest_fields.assigned_places([field]) != [("nodes",)]]

@@ -18,7 +18,8 @@ from kvmha.host import CommandError, CommandTimeout
 from kvmha.nodes import readiness
 from kvmha.policy import time_window
 from kvmha.policy.drill_gates import GATES, BackupState, DrillContext, judge_own_backups
-from kvmha.policy.fencing_proof import format_age
+from kvmha.policy.formats import format_age
+from kvmha.policy.units import HOUR_S
 from kvmha.record import Record
 from kvmha.remedy import about
 
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
 
 CONFIGURATION_FILE = "/etc/kvmha/drill.conf"
 
-HOUR_S = 3600.0
 DEFAULT_AGE_H = 24.0
 MAX_AGE_H = 24.0 * 365
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from typing import TYPE_CHECKING
 
+from kvmha import dates
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ def parse_message(line: str) -> dict[str, Any]:
 def format_time(at: float) -> str:
     """Return a moment as restic takes it where its time zone is UTC, to the millisecond."""
     seconds, milliseconds = divmod(round(at * 1000), 1000)
-    return f"{time.strftime('%Y-%m-%d %H:%M:%S', time.gmtime(seconds))}.{milliseconds:03}"
+    return f"{dates.format_utc(seconds)}.{milliseconds:03}"
 
 
 def parse_time(text: str) -> float:

@@ -27,6 +27,7 @@ from kvmha.policy.foreign_machine import (
     printable,
     with_boot_order,
 )
+from kvmha.policy.formats import format_first
 from kvmha.record import Record
 from kvmha.tools.vmware import virtualbox, vmx
 
@@ -146,7 +147,7 @@ def parse(content: bytes, default_name: str) -> Package:
     parts = [*envelope, *envelope.findall("VirtualSystemCollection/*"), *system]
     sections = [part.tag for part in parts if part.tag not in (*READ_SECTIONS, "Config", "ExtraConfig")]
     if properties := [each.get("key", "") for each in envelope.iterfind(".//ProductSection/Property")]:
-        listed = ", ".join(properties[:8]) + (f" and {len(properties) - 8} more" if len(properties) > 8 else "")
+        listed = format_first(properties, 8)
         sections.append(f"the vApp's properties {listed} (an appliance may take its address and password from them)")
     if len(system.findall("VirtualHardwareSection")) > 1:
         sections.append("a further VirtualHardwareSection")
