@@ -410,6 +410,14 @@ shutdown-not-a-signal:
   tests:
     - unit/resources/virtual_domain/test_guest_end.py::test_a_guest_is_recovered_unless_it_has_certainly_shut_itself_down
 
+clean-shutdown-forgotten:
+  harm: three clean shutdowns keep a guest off its node, which may be the only one
+  file: features/reconcile/history.py
+  text: 'if abs(host.wall_clock() - start.at) >= RUNS_AGAIN_S'
+  instead: 'if False'
+  tests:
+    - sim/test_needless_restarts.py::test_clean_shutdowns_do_not_keep_a_guest_off_its_node
+
 shutdown-not-a-crash:
   harm: a guest that has crashed stays stopped
   file: resources/virtual_domain/guest_end.py
@@ -1730,6 +1738,22 @@ rbd-open-image:
 
 # ------------------------------------------------------------------------------------------ backups and restores
 
+restore-onto-dm-crypt:
+  harm: a disk that libvirt encrypted is restored into a pool that stores it unencrypted
+  file: features/restore/guest_restore.py
+  text: 'self._refuse_unencrypted(orders)'
+  instead: 'pass'
+  tests:
+    - sim/test_encrypted_storage.py::test_a_restore_is_refused_if_the_other_node_would_store_it_unencrypted
+
+away-is-unencrypted:
+  harm: a node that was away gets an unencrypted replica of a disk that libvirt encrypted
+  file: actions/pools/encryption.py
+  text: 'if is_online_enough:'
+  instead: 'if True:'
+  tests:
+    - sim/test_encrypted_storage.py::test_a_node_that_is_away_counts_as_unencrypted_unless_the_option_is_given
+
 backup-after-stop:
   harm: what a guest wrote before its stop is in no backup
   file: policy/backup_plan.py
@@ -1985,6 +2009,14 @@ restore-runs-elsewhere:
     - sim/test_refusals_of_restores.py::test_a_guest_that_runs_outside_of_the_cluster_on_another_node_is_not_added_from_its_backup[started]
 
 # --------------------------------------------------------------------------------------------------------- sites
+
+pull-onto-dm-crypt:
+  harm: a disk that libvirt encrypts at the home has an unencrypted site replica
+  file: features/site/pull.py
+  text: 'if stored.encrypted and not standby.settings.unencrypted and'
+  instead: 'if False and'
+  tests:
+    - sim/test_encrypted_storage.py::test_a_pull_into_an_unencrypted_pool_needs_the_field
 
 site-lost-refuses-ssh:
   harm: a site whose host refuses the login counts as lost, and its guests run twice
