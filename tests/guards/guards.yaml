@@ -1048,6 +1048,28 @@ change-disturbs-others:
   tests:
     - unit/cli/test_guest_change.py::test_a_size_that_would_interrupt_the_running_guest_needs_override
 
+old-form-restart:
+  harm: the watch restarts a guest by giving its probe today's form
+  file: features/reconcile/old_forms.py
+  text: 'if not is_quiet(context.host, context.document.edited(edit_all)):'
+  instead: 'if False:'
+  tests:
+    - sim/test_stored_formats.py::test_a_probe_stays_while_its_change_would_restart_the_guest
+
+old-form-in-maintenance:
+  harm: the watch changes the parameters of a guest that its administrator has taken from the cluster
+  file: features/reconcile/old_forms.py
+  text: ' or not _may_act(context, guest.id)'
+  tests:
+    - sim/test_stored_formats.py::test_a_later_address_counts_more_than_that_of_the_script_and_maintenance_is_waited_for
+
+old-probe-changed-by-hand:
+  harm: a probe that somebody has changed is replaced by its address, and the guest is restarted by another rule
+  file: features/reconcile/old_forms.py
+  text: ' or zlib.crc32(match["rest"].strip().encode()) != RENDERED_REST_CRC'
+  tests:
+    - sim/test_stored_formats.py::test_a_probe_that_somebody_has_changed_or_described_stays
+
 # ---------------------------------------------------------------------------------------------- what status says
 
 status-fencing-off:
