@@ -134,7 +134,7 @@ class _Maker:
         return found
 
     def drbd(self) -> list[str]:
-        """The set that kvmha renders: a plain clone, the right to write, and a guest that follows it."""
+        """The set that kvmha renders: a plain clone, and a guest that holds its disk."""
         self.remark("drbd")
         sides = self.chance.sample(self.nodes, 2)
         for node in self.nodes:
@@ -146,33 +146,26 @@ class _Maker:
             if self.often(0.9):
                 score = self.chance.choice((10000, 10000, 1000, 10))
                 self.attributes[node]["drbd-promotion-score-r1"] = str(score)
+        guest = self.guests[0]
         self.constraints.append(
-            '<rsc_location id="known" rsc="primary"><rule id="known-r" score="-INFINITY">'
+            f'<rsc_location id="known" rsc="{guest}"><rule id="known-r" score="-INFINITY">'
             '<expression id="known-e" attribute="drbd-promotion-score-r1" operation="not_defined"/>'
             "</rule></rsc_location>"
-            '<rsc_location id="scored" rsc="primary"><rule id="scored-r" score-attribute="drbd-promotion-score-r1">'
+            f'<rsc_location id="scored" rsc="{guest}"><rule id="scored-r" score-attribute="drbd-promotion-score-r1">'
             '<expression id="scored-e" attribute="drbd-promotion-score-r1" operation="defined"/></rule></rsc_location>'
-            '<rsc_colocation id="c-primary" rsc="primary" with-rsc="drbd-clone" score="INFINITY"/>'
-            '<rsc_order id="o-primary" first="drbd-clone" then="primary"/>'
-            f'<rsc_colocation id="c-web1" rsc="{self.guests[0]}" with-rsc="primary" score="INFINITY"/>'
-            f'<rsc_order id="o-web1" first="primary" then="{self.guests[0]}"/>'
+            f'<rsc_colocation id="c-web1" rsc="{guest}" with-rsc="drbd-clone" score="INFINITY"/>'
+            f'<rsc_order id="o-web1-stop" first="{guest}" first-action="stop" then="drbd-clone" then-action="stop" '
+            'symmetrical="false"/>'
+            f'<rsc_order id="o-web1" first="drbd-clone" then="{guest}"/>'
         )
         scored = [node for node in up if "drbd-promotion-score-r1" in self.attributes[node]]
         self.writer = self.chance.choice(scored) if scored and self.often(0.8) else ""
-        if self.writer:
-            self.runs("primary", self.writer, "ocf", "kvmha", "DRBDPrimary")
         return [
             '<clone id="drbd-clone"><meta_attributes id="drbd-m">'
             f"{self.pairs_of('drbd-m', {'interleave': 'true', 'clone-max': 2})}</meta_attributes>"
             '<primitive id="drbd" class="ocf" provider="kvmha" type="DRBD">'
             '<instance_attributes id="drbd-o"><nvpair id="drbd-o-r" name="drbd_resource" value="r1"/>'
             "</instance_attributes></primitive></clone>"
-            '<primitive id="primary" class="ocf" provider="kvmha" type="DRBDPrimary">'
-            '<instance_attributes id="primary-o">'
-            '<nvpair id="primary-o-r" name="drbd_resource" value="r1"/></instance_attributes>'
-            '<meta_attributes id="primary-m"><nvpair id="primary-live" name="allow-migrate" value="true"/>'
-            "</meta_attributes>"
-            "</primitive>"
         ]
 
     writer: str | None = None
@@ -207,8 +200,10 @@ class _Maker:
             if self.often(0.2):
                 self.location(name, other, self.chance.choice((*SCORES, -50, "-INFINITY", "INFINITY")))
         sizes = {"memory": self.chance.choice((1, 2, 2, 4, 6))}
+        params = {"drbd_resources": "r1"} if follows else {}
         return (
             f'<primitive id="{name}" class="ocf" provider="kvmha" type="VirtualDomain">'
+            f'<instance_attributes id="{name}-o">{self.pairs_of(f"{name}-o", params)}</instance_attributes>'
             f'<meta_attributes id="{name}-m">{self.pairs_of(f"{name}-m", meta)}</meta_attributes>'
             f'<operations><op id="{name}-mon" name="monitor" interval="10s"/></operations>'
             f'<utilization id="{name}-u">{self.pairs_of(f"{name}-u", sizes)}</utilization></primitive>'

@@ -1,8 +1,7 @@
 """What Pacemaker's scheduler makes of a guest on a DRBD resource: when it moves live, when not, and in which order.
 
-The device (a plain clone) and the right to write it (a primitive that migrates) are two resources, and the guest
-follows the second. The sets with a promotable clone stand below it, each with what it costs, so that a change of
-Pacemaker's mind shows.
+The device is a plain clone, and the guest promotes it. The sets with a promotable clone stand below that one, each with
+what it costs, so that a change of Pacemaker's mind shows.
 """
 
 from __future__ import annotations
@@ -17,8 +16,6 @@ from kvmha.tools.pacemaker import cib, promotion_constraints
 from kvmha.tools.pacemaker.cib import editor, move_constraint
 
 HOST = Host()
-LIVE = ["primary-r1", "web1"]
-"""What moves live, in the order in which the moves begin."""
 
 CIB = """\
 <cib crm_feature_set="3.15.0" validate-with="pacemaker-3.7" epoch="1" num_updates="0" admin_epoch="0" have-quorum="1"
@@ -73,35 +70,28 @@ DEVICE = """
   <meta_attributes id="drbd-r1-meta">
     <nvpair id="drbd-r1-max" name="clone-max" value="{replicas}"/>
     <nvpair id="drbd-r1-interleave" name="interleave" value="true"/>
-    <nvpair id="drbd-r1-notify" name="notify" value="true"/>
   </meta_attributes>
   <primitive id="drbd-r1" class="ocf" provider="kvmha" type="DRBD">
+    <instance_attributes id="drbd-r1-options">
+      <nvpair id="drbd-r1-resource" name="drbd_resource" value="r1"/>
+    </instance_attributes>
     <operations><op id="drbd-r1-monitor" name="monitor" interval="10s"/></operations>
   </primitive>
-</clone>
-<primitive id="primary-r1" class="ocf" provider="kvmha" type="DRBDPrimary">
-  <instance_attributes id="primary-r1-options">
-    <nvpair id="primary-r1-resource" name="drbd_resource" value="r1"/>
-  </instance_attributes>
-  <meta_attributes id="primary-r1-meta">
-    <nvpair id="primary-r1-live" name="allow-migrate" value="true"/>
-  </meta_attributes>
-  <operations><op id="primary-r1-monitor" name="monitor" interval="10s"/></operations>
-</primitive>"""
+</clone>"""
 
 FOLLOWING = """
-<rsc_colocation id="primary-r1-with-drbd" rsc="primary-r1" with-rsc="drbd-r1-clone" score="INFINITY"/>
-<rsc_order id="drbd-r1-then-primary" first="drbd-r1-clone" first-action="start" then="primary-r1" then-action="start"/>
-<rsc_colocation id="web1-with-primary-r1" rsc="web1" with-rsc="primary-r1" score="INFINITY"/>
-<rsc_order id="primary-r1-then-web1" first="primary-r1" first-action="start" then="web1" then-action="start"/>
-<rsc_location id="primary-r1-score" rsc="primary-r1">
-  <rule id="primary-r1-score-rule" score-attribute="drbd-promotion-score-r1">
-    <expression id="primary-r1-score-rule-expr" attribute="drbd-promotion-score-r1" operation="defined"/>
+<rsc_colocation id="web1-with-drbd" rsc="web1" with-rsc="drbd-r1-clone" score="INFINITY"/>
+<rsc_order id="drbd-r1-stops-after-web1" first="web1" first-action="stop" then="drbd-r1-clone" then-action="stop"
+           symmetrical="false"/>
+<rsc_order id="drbd-r1-then-web1" first="drbd-r1-clone" first-action="start" then="web1" then-action="start"/>
+<rsc_location id="web1-on-r1-score" rsc="web1">
+  <rule id="web1-on-r1-score-rule" score-attribute="drbd-promotion-score-r1">
+    <expression id="web1-on-r1-score-rule-expr" attribute="drbd-promotion-score-r1" operation="defined"/>
   </rule>
 </rsc_location>
-<rsc_location id="primary-r1-known" rsc="primary-r1">
-  <rule id="primary-r1-known-rule" score="-INFINITY">
-    <expression id="primary-r1-known-rule-expr" attribute="drbd-promotion-score-r1" operation="not_defined"/>
+<rsc_location id="web1-on-r1-known" rsc="web1">
+  <rule id="web1-on-r1-known-rule" score="-INFINITY">
+    <expression id="web1-on-r1-known-rule-expr" attribute="drbd-promotion-score-r1" operation="not_defined"/>
   </rule>
 </rsc_location>"""
 
@@ -203,7 +193,7 @@ class Transition:
             later = Transition(self.cluster, self.cluster.simulated(path, "--save-output", str(path)))
             if not later.words:
                 return done
-            done += later.of("web1", "primary-r1", "drbd-r1")
+            done += later.of("web1", "drbd-r1")
         pytest.fail(f"the cluster does not come to rest: {done}")
 
 
@@ -253,12 +243,11 @@ def cluster(request, tmp_path_factory) -> Cluster:
 
 
 def test_device_and_guest_start_and_nothing_remains_to_be_done(cluster):
-    where = cluster.where()
-    assert (where["primary-r1"], where["web1"]) == ("n1", "n1")
+    assert cluster.where()["web1"] == "n1"
     assert cluster.after().words == {}
 
 
-def test_a_restart_touches_neither_the_primary_role_nor_another_node(tmp_path):
+def test_a_restart_touches_neither_the_replicas_nor_another_node(tmp_path):
     cluster = ours(tmp_path, nodes=2, replicas=2)
     steps = []
     for banned_until in (2**31, 0):
@@ -271,38 +260,27 @@ def test_a_restart_touches_neither_the_primary_role_nor_another_node(tmp_path):
     assert steps == [["web1 stop n1"], ["web1 start n1"]]
 
 
-def test_a_move_is_live_and_two_nodes_may_write_only_while_it_lasts(cluster):
+def test_a_move_is_live_and_leaves_the_replicas_alone(cluster):
     move = cluster.moved("n2")
-    assert move.words == {"primary-r1": "Migrate", "web1": "Migrate"}
-    assert move.actions == [
-        "primary-r1 migrate_to n1",
-        "primary-r1 migrate_from n2",
-        "web1 migrate_to n1",
-        "web1 migrate_from n2",
-        "web1 stop n1",
-        "primary-r1 stop n1",
-    ]
+    assert move.actions == ["web1 migrate_to n1", "web1 migrate_from n2", "web1 stop n1"]
     assert move.until_settled() == []
 
 
 def test_a_ban_is_a_live_move_too(cluster):
     move = cluster.after(edit=("crm_resource", "-r", "web1", "--ban", "-N", "n1"))
-    assert [name for name, word in move.words.items() if word == "Migrate"] == LIVE
+    assert [name for name, word in move.words.items() if word == "Migrate"] == ["web1"]
     assert move.until_settled() == []
 
 
 def test_standby_moves_the_guest_live_before_the_device_stops(cluster):
     standby = cluster.on_standby("n1")
-    assert [name for name, word in standby.words.items() if word == "Migrate"] == LIVE
-    order = standby.of("web1", "primary-r1", "drbd-r1")
+    assert [name for name, word in standby.words.items() if word == "Migrate"] == ["web1"]
+    order = standby.of("web1", "drbd-r1")
     target = order[1].split()[-1]
     assert order == [
-        "primary-r1 migrate_to n1",
-        f"primary-r1 migrate_from {target}",
         "web1 migrate_to n1",
         f"web1 migrate_from {target}",
         "web1 stop n1",
-        "primary-r1 stop n1",
         "drbd-r1 stop n1",
     ]
     assert standby.until_settled() == []
@@ -310,30 +288,27 @@ def test_standby_moves_the_guest_live_before_the_device_stops(cluster):
 
 def test_a_disk_that_is_being_made_stops_after_its_guest_has_left(tmp_path):
     """The guest is not tied to it yet: it has the constraints of pools.drbd_resources.start_on."""
-    untied = "\n".join(line for line in FOLLOWING.splitlines() if "web1" not in line)
-    held = """
+    untied = """
     <rsc_location id="web1-prefers" rsc="web1" node="n1" score="100"/>
-    <rsc_location id="hold" rsc="primary-r1" node="n1" score="INFINITY"/>
-    <rsc_order id="last" kind="Optional" symmetrical="false" first="web1" first-action="stop" then="primary-r1"
+    <rsc_order id="last" kind="Optional" symmetrical="false" first="web1" first-action="stop" then="drbd-r1-clone"
                then-action="stop"/>"""
-    scores = {name: {"drbd-promotion-score-r1": 10000} for name in ("n1", "n2")}
-    cluster = Cluster(tmp_path, DEVICE.format(replicas=2), untied + held, nodes=2, scores=scores)
+    cluster = Cluster(tmp_path, DEVICE.format(replicas=2), untied, nodes=2, scores={})
     # A migration cancels the copy at its start, and the demotion waits for that.
     actions = cluster.on_standby("n1").actions
-    assert actions.index("web1 migrate_to n1") < actions.index("primary-r1 stop n1")
+    assert actions.index("web1 migrate_to n1") < actions.index("drbd-r1 stop n1")
     cold = cluster.path.read_text().replace('"web1-live" name="allow-migrate" value="true"', '"x" name="x" value=""')
     cluster.path.write_text(cold)
     assert cluster.on_standby("n1").words["web1"] == "Move"
     cluster.simulated(tmp_path / "after.xml", "--save-dotfile", str(tmp_path / "graph.dot"))
-    assert '"web1_stop_0 n1" -> "primary-r1_stop_0 n1"' in (tmp_path / "graph.dot").read_text()
+    assert '"web1_stop_0 n1" -> "drbd-r1-clone_stop_0"' in (tmp_path / "graph.dot").read_text()
 
 
 def test_a_lost_node_is_fenced_before_another_one_may_write(cluster):
     lost = cluster.after("--node-fail", "n1")
     assert lost.fenced == ["n1"]
-    assert (lost.words["primary-r1"], lost.words["web1"]) == ("Move", "Move")
-    order = lost.of("web1", "primary-r1", "drbd-r1")
-    assert order == [f"primary-r1 start {order[0].split()[-1]}", f"web1 start {order[0].split()[-1]}"]
+    assert lost.words["web1"] == "Move"
+    order = lost.of("web1", "drbd-r1")
+    assert order == [f"web1 start {order[0].split()[-1]}"]
     assert lost.until_settled() == []
 
 
@@ -341,39 +316,15 @@ def test_the_lost_node_comes_back_with_its_device_and_without_the_guest(cluster)
     cluster.after("--node-fail", "n1")
     path = cluster.folder / "next.xml"
     back = Transition(cluster, cluster.simulated(path, "--node-up", "n1", "--save-output", str(path)))
-    assert back.of("web1", "primary-r1", "drbd-r1") == ["drbd-r1 start n1"]
+    assert back.of("web1", "drbd-r1") == ["drbd-r1 start n1"]
     assert back.until_settled() == []
 
 
-@pytest.mark.parametrize(
-    ("fails", "recovery"),
-    [
-        pytest.param(
-            "primary-r1_migrate_to_0@n1",
-            ["web1 stop n1", "primary-r1 stop n2", "primary-r1 stop n1", "primary-r1 start n2", "web1 start n2"],
-            id="the-window-does-not-open",
-        ),
-        pytest.param(
-            "primary-r1_migrate_from_0@n2",
-            ["web1 stop n1", "primary-r1 stop n1", "primary-r1 stop n2", "primary-r1 start n2", "web1 start n2"],
-            id="the-target-may-not-write",
-        ),
-        pytest.param(
-            "web1_migrate_to_0@n1",
-            ["web1 stop n2", "web1 stop n1", "primary-r1 stop n1", "web1 start n2"],
-            id="the-guest-does-not-move",
-        ),
-        pytest.param(
-            "web1_migrate_from_0@n2",
-            ["web1 stop n1", "web1 stop n2", "primary-r1 stop n1", "web1 start n2"],
-            id="the-guest-does-not-arrive",
-        ),
-    ],
-)
-def test_after_a_failed_move_one_node_writes_and_the_guest_runs_once(cluster, fails, recovery):
+@pytest.mark.parametrize("fails", ["web1_migrate_to_0@n1", "web1_migrate_from_0@n2"])
+def test_after_a_failed_move_without_on_fail_the_guest_runs_once(cluster, fails):
     failed = cluster.moved("n2", "--op-fail", f"{fails}=1")
     # Two stops on two nodes have no order between them.
-    assert sorted(failed.until_settled()) == sorted(recovery)
+    assert sorted(failed.until_settled()) == ["web1 start n2", "web1 stop n1", "web1 stop n2"]
 
 
 def test_the_guest_that_fails_is_restarted_and_its_device_stays(cluster):
@@ -382,24 +333,24 @@ def test_the_guest_that_fails_is_restarted_and_its_device_stays(cluster):
 
 
 def test_a_failed_device_takes_the_guest_down_before_it_stops(cluster):
-    failed = cluster.after("--op-inject", "primary-r1_monitor_10000@n1=1")
-    assert failed.actions == ["web1 stop n1", "primary-r1 stop n1", "primary-r1 start n1", "web1 start n1"]
+    failed = cluster.after("--op-inject", "drbd-r1_monitor_10000@n1=1")
+    assert failed.actions == ["web1 stop n1", "drbd-r1 stop n1", "drbd-r1 start n1", "web1 start n1"]
 
 
 def test_a_replica_without_a_score_gets_no_guest(tmp_path):
     cluster = ours(tmp_path, nodes=2, replicas=2, scores={"n1": 10000})
     lost = cluster.after("--node-fail", "n1")
-    assert (lost.fenced, lost.of("web1", "primary-r1")) == (["n1"], [])
+    assert (lost.fenced, lost.of("web1")) == (["n1"], [])
 
 
 @pytest.mark.parametrize(
-    ("edit", "stops"), [((), []), (("cibadmin", "--delete", "--xml-text", "<nvpair id='score-1'/>"), LIVE)]
+    ("edit", "stops"), [((), []), (("cibadmin", "--delete", "--xml-text", "<nvpair id='score-1'/>"), ["web1"])]
 )
 def test_without_quorum_the_score_alone_keeps_the_guest_where_it_waits_for_the_others(tmp_path, edit, stops):
     """So it stays on a replica whose I/O is suspended until they are back, as a stop would hang (promotion.hold)."""
     cluster = ours(tmp_path, nodes=3, replicas=2)
     left = cluster.after("--node-fail", "n2", "--node-fail", "n3", edit=edit)
-    assert sorted(name for name, word in left.words.items() if word == "Stop" and name in LIVE) == stops
+    assert [name for name, word in left.words.items() if (name, word) == ("web1", "Stop")] == stops
 
 
 def test_a_guest_leaves_live_from_a_node_whose_disk_failed(tmp_path):
@@ -407,13 +358,13 @@ def test_a_guest_leaves_live_from_a_node_whose_disk_failed(tmp_path):
     moved = cluster.after(
         edit=("crm_attribute", "-t", "status", "-N", "n1", "-n", "drbd-promotion-score-r1", "-v", "1000")
     )
-    assert moved.words == {"primary-r1": "Migrate", "web1": "Migrate"}
+    assert moved.words == {"web1": "Migrate"}
 
 
 def test_of_two_nodes_that_exclude_each_other_only_the_first_comes_through(tmp_path):
     cluster = ours(tmp_path, nodes=2, replicas=2)
     edit = {"CIB_file": str(cluster.path)}
-    holder = promotion_constraints.PromotedResource(name="primary-r1", primitive="primary-r1")
+    holder = promotion_constraints.PromotedResource(name="web1", primitive="drbd-r1")
     for own, peer, codes in (
         ("n1", "n2", (0,)),
         ("n2", "n1", promotion_constraints.ALREADY_EXISTS),
@@ -424,7 +375,7 @@ def test_of_two_nodes_that_exclude_each_other_only_the_first_comes_through(tmp_p
     (found,) = promotion_constraints.parse(cluster.path.read_text(), "r1").exclusions
     assert found.node == "n2"
     lost = cluster.after("--node-fail", "n1")
-    assert (lost.fenced, lost.of("web1", "primary-r1")) == (["n1"], [])
+    assert (lost.fenced, lost.of("web1")) == (["n1"], [])
     for _ in range(2):
         HOST.run(*promotion_constraints.delete_argv(found.identity), timeout=60, env=edit)
     assert promotion_constraints.parse(cluster.path.read_text(), "r1").exclusions == ()

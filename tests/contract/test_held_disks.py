@@ -10,7 +10,6 @@ import pytest
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import difference, editor, merge, resource_name
-from tests.contract.test_aborted_migrations import KEY, last, of
 from tests.contract.test_drbd_constraints import HOST, STATE, Cluster, _tools  # noqa: F401
 
 NODE = "  - {{name: n{0}, addresses: [10.77.0.1{0}], {1} fencing: {{agent: fence_ipmilan}}}}\n"
@@ -19,12 +18,14 @@ TO_N2 = '<rsc_location id="to-n2" rsc="db1" node="n2" score="INFINITY"/>'
 
 MOVE = ("db1 migrate_to n1", "db1 migrate_from n2", "db1 stop n1")
 
+KEY = "{number}:5:0:8b2f6a4e-0000-4000-8000-000000000000"
 
-def describe(guests, form="guest", *, memory="memory: 28000,", targets=("vda", "vdb")):
+
+def describe(guests, *, memory="memory: 28000,", targets=("vda", "vdb")):
     """Return a pair whose guests, given with their fields, each have disks in two volume groups."""
     disks = [(f"{guest}-{target}", "ssd" if target == "vda" else "hdd") for guest in guests for target in targets]
     text = f"cluster: demo\nnodes:\n{NODE.format(1, memory)}{NODE.format(2, memory)}"
-    text += f'replication: {{version: "8.4", primary: {form}}}\ndrbd:\n'
+    text += 'replication: {version: "8.4"}\ndrbd:\n'
     for number, (name, group) in enumerate(disks):
         text += f"  - {{name: {name}, minor: {number}, disk: /dev/{group}/{name}, port: {7788 + number}}}\n"
     text += "guests:\n"
@@ -87,7 +88,6 @@ def pair(tmp_path_factory):
     return Pair(tmp_path_factory.mktemp("cib"), describe({"db1": "prefers: n1"}))
 
 
-@pytest.mark.parametrize("form", ["guest", "resource"])
 @pytest.mark.parametrize(
     ("scores", "node"),
     [
@@ -97,27 +97,17 @@ def pair(tmp_path_factory):
         ({("n1", "db1-vda"): 0, ("n2", "db1-vdb"): 0}, None),
     ],
 )
-def test_a_guest_starts_where_all_its_disks_are_current(tmp_path, form, scores, node):
-    assert Pair(tmp_path, describe({"db1": "prefers: n1"}, form), scores).where().get("db1") == node
+def test_a_guest_starts_where_all_its_disks_are_current(tmp_path, scores, node):
+    assert Pair(tmp_path, describe({"db1": "prefers: n1"}), scores).where().get("db1") == node
 
 
-@pytest.mark.parametrize("form", ["guest", "resource"])
-def test_so_does_one_without_a_priority_on_nodes_without_sizes(tmp_path, form):
-    assert "db1" in Pair(tmp_path, describe({"db1": "priority: 0"}, form, memory="")).where()
+def test_so_does_one_without_a_priority_on_nodes_without_sizes(tmp_path):
+    assert "db1" in Pair(tmp_path, describe({"db1": "priority: 0"}, memory="")).where()
 
 
-@pytest.mark.parametrize("form", ["guest", "resource"])
-def test_a_guest_leaves_live_when_its_second_disk_fails(tmp_path, form):
-    cluster = Pair(tmp_path, describe({"db1": "prefers: n1"}, form))
+def test_a_guest_leaves_live_when_its_second_disk_fails(tmp_path):
+    cluster = Pair(tmp_path, describe({"db1": "prefers: n1"}))
     assert cluster.after(edit=set_score("n1", "db1-vdb", 10)).of("db1") == list(MOVE)
-
-
-def test_the_tie_between_two_roles_is_added_without_an_action(tmp_path):
-    cluster = Pair(tmp_path, describe({"db1": "prefers: n2"}, "resource"))
-    untied = cluster.changed(
-        lambda root: editor.remove(root.find(".//rsc_colocation[@rsc='primary-db1-vdb'][@with-rsc='primary-db1-vda']"))
-    )
-    assert (untied.after().actions, cluster.after().actions) == ([], [])
 
 
 def test_a_move_is_three_actions_of_the_guest(pair):
@@ -134,6 +124,14 @@ def test_a_standby_migrates_all_guests_before_their_replicas_stop(tmp_path):
         assert [action.split()[1] for action in order] == ["migrate_to", "migrate_from", "stop", "stop", "stop"]
         assert order[2] == f"{name} stop n1"
     assert cluster.then().after().actions == []
+
+
+def of(root, node, name):
+    return root.find(f"status/node_state[@uname='{node}']//lrm_resource[@id='{name}']")
+
+
+def last(root, node, name):
+    return of(root, node, name).find(f"lrm_rsc_op[@id='{name}_last_0']")
 
 
 def record(root, actions, rc="0"):

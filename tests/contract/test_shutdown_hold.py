@@ -20,7 +20,7 @@ def step(cluster, edit):
     transition = cluster.after()
     assert transition.fenced == []
     (cluster.folder / "next.xml").replace(cluster.path)
-    return transition.of("web1", "primary-r1", "drbd-r1")
+    return transition.of("web1", "drbd-r1")
 
 
 def hold(roles, ago_s=0):
@@ -28,12 +28,11 @@ def hold(roles, ago_s=0):
 
 
 @pytest.mark.parametrize("nodes", [2, 3])
-def test_the_guest_stops_and_then_its_role_while_both_replicas_stay_up(tmp_path, nodes):
+def test_the_guest_stops_while_both_replicas_stay_up(tmp_path, nodes):
     cluster = ours(tmp_path, nodes=nodes, replicas=2)
     assert step(cluster, hold({"web1": "", "removed-meanwhile": ""})) == ["web1 stop n1"]
-    assert step(cluster, hold({"primary-r1": ""})) == ["primary-r1 stop n1"]
-    assert cluster.on_standby("n1").of("web1", "primary-r1", "drbd-r1") == ["drbd-r1 stop n1"]
-    assert step(cluster, shutdown_hold.release) == ["primary-r1 start n1", "web1 start n1"]
+    assert cluster.on_standby("n1").of("web1", "drbd-r1") == ["drbd-r1 stop n1"]
+    assert step(cluster, shutdown_hold.release) == ["web1 start n1"]
 
 
 def test_a_promotable_clone_is_only_demoted(tmp_path):

@@ -2809,12 +2809,12 @@ split-drill-needs-a-primary:
     - unit/features/drill/faults/test_single_faults.py
 
 watch-waits-for-migration:
-  harm: the watch aborts a transition in which a guest on DRBD is half moved, which restarts it
+  harm: the watch changes the configuration under a migration, and Pacemaker may then restart the guest
   file: tools/pacemaker/quiet_edit.py
   text: 'and not is_quiet(host, cib.load(before))'
   instead: 'and False'
   tests:
-    - sim/test_stale_history.py::test_the_watch_changes_nothing_while_a_guest_is_half_moved
+    - sim/test_stale_history.py::test_the_watch_changes_nothing_while_a_guest_migrates
 
 guest-change-lasts:
   harm: a command on a guest ends with 0 although its change was made in the part of a split that is fenced
@@ -2872,15 +2872,7 @@ tie-outlasts-definition:
   text: 'return list_named(xml, resources).intersection(disks)'
   instead: 'return set()'
   tests:
-    - sim/test_conversion.py::test_a_tie_stays_until_qemu_has_let_go
-
-conversion-needs-all-nodes:
-  harm: a node of an earlier release starts a converted guest without promoting its disks
-  file: features/apply/conversion.py
-  text: '*_node_errors(host, status), '
-  instead: ''
-  tests:
-    - sim/test_conversion.py::test_nodes_that_are_not_ready_refuse_it
+    - sim/test_drbd_ties.py::test_a_tie_stays_until_qemu_has_let_go
 
 restore-leaves-origins-drbd:
   harm: a restored guest promotes the DRBD disks of its origin, which then cannot start on another node

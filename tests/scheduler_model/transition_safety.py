@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.cluster_snapshot import FENCING, PRIMARY, ClusterSnapshot
+from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
 from kvmha.record import Record
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ class Walk:
         if others and is_single and not (step.act == MIGRATE_FROM and step.resource in self.moving):
             raise Unsafe(f"{step.resource} starts on {step.node} and may be active on {', '.join(sorted(others))}")
         self._refuse_inquorate(step)
-        if (resource.kind == PRIMARY or resource.holds_disks) and not self._is_current(step):
+        if resource.holds_disks and not self._is_current(step):
             raise Unsafe(f"{step.resource} starts on {step.node}, whose replica has no promotion score")
         if step.node in self.fenced:
             raise Unsafe(f"{step.resource} starts on {step.node}, which was fenced")

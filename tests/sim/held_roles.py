@@ -110,7 +110,7 @@ def come_to_rest(world):
 @clusters.stored
 def running():
     """Return the pair whose guest holds its disks; the roles are checked after each step."""
-    world = pair("guest")
+    world = pair()
     world.watchers = [*world.watchers, check_roles]
     world.events.clear()
     return world

@@ -19,7 +19,7 @@ MARKS = {offset: f"mark at {offset}".encode() for offset in (*BORDERS, SIZE - 51
 def large_pair():
     """Return the pair with web1 on n1, which has written the marks. The played QEMU is slow to back such a disk up."""
     fields = f"memory=512M vcpu=1 disk=5T network=none image={IMAGE} prefers=n1 backup.every=never"
-    world = run(set_up_pair("guest"), f"guest create web1 {fields}")
+    world = run(set_up_pair(), f"guest create web1 {fields}")
     invariants.watch(world)
     for offset, mark in MARKS.items():
         write(world, offset, mark)

@@ -88,11 +88,10 @@ def edit_cib(world, edit):
 
 
 @clusters.stored
-def empty_pair(form="", nodes=NODES):
-    """Return n1 and n2 with the pools fast and slow, and no guest. ``form`` is ``replication.primary``, if any."""
+def empty_pair(nodes=NODES):
+    """Return n1 and n2 with the pools fast and slow, and no guest."""
     world = World()
-    pools = POOLS.replace('"8.4"', f'"8.4", primary: {form}') if form else POOLS
-    pools = pools if nodes == NODES else pools.replace("99}", "99, nodes: [n1, n2]}")
+    pools = POOLS if nodes == NODES else POOLS.replace("99}", "99, nodes: [n1, n2]}")
     text = f"cluster: demo\n{clusters.add_hosts(world, nodes)}{pools}"
     return set_up(world, text)
 
@@ -136,9 +135,9 @@ def busy_pair():
 
 
 @clusters.stored
-def pair(form=""):
+def pair():
     """Return the pair with web1 on n1, whose disks vda and vdb are in the two pools. All invariants are watched."""
-    world = empty_pair(form) if form else empty_pair()
+    world = empty_pair()
     invariants.watch(world)
     fields = f"memory=512M vcpu=1 disk=16M network=none image={IMAGE} prefers=n1"
     world.kvmha("n1", f"guest create web1 {fields}", rc=0)

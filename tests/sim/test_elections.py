@@ -8,8 +8,6 @@ from __future__ import annotations
 import copy
 import json
 
-import pytest
-
 from kvmha.features.reconcile import history
 from kvmha.tools.pacemaker import cib, first_cib, last_failures, promotion_constraints
 from kvmha.tools.pacemaker.cib import history_marks, stale_history
@@ -85,9 +83,8 @@ def test_the_fail_count_is_no_failure_for_a_command():
     assert json.loads(world.kvmha("n1", "guest start db1 --json", rc=0).out)["result"] == "unchanged"
 
 
-@pytest.mark.parametrize("form", ["guest", "resource"])
-def test_the_history_of_a_pair_on_drbd_is_forgotten(form):
-    world = timers.stop(pair(form))
+def test_the_history_of_a_pair_on_drbd_is_forgotten():
+    world = timers.stop(pair())
     world.kvmha("n1", "migrate web1 n2", rc=0)
     assert_clean(world)
     run(world, "crm_resource --refresh --resource drbd-web1-vda --node n1")

@@ -10,6 +10,7 @@ from kvmha.policy.units import MIB
 from kvmha.resources.drbd import held_mark
 from kvmha.tools.pacemaker.promotion_constraints import PromotedResource, create_argv, exclusion_xml
 from tests.sim import clusters, invariants, sites
+from tests.sim.described import live
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.moments import held
 from tests.sim.pair import BOOT_SECTOR, IMAGE, NODES, POOLS, add_pools, pair
@@ -17,7 +18,6 @@ from tests.sim.tools import images
 from tests.sim.tools.drbd import Drbd
 from tests.sim.tools.drbd_replica import PRIMARY
 from tests.sim.verbs.backups import EARLY, LATE, apply_settings, has_mark, read_backups, run, write_mark
-from tests.sim.verbs.conversion import read_cib
 from tests.sim.verbs.pair import VDA, VDB, has_disks
 from tests.sim.world import World
 
@@ -28,7 +28,7 @@ RESTORE = "backup restore web1 --confirm web1"
 @clusters.stored
 def running():
     """web1 runs on n1, has a backup and a snapshot, and has written since."""
-    world = pair("guest")
+    world = pair()
     clusters.share_folder(world, NODES)
     write_mark(apply_settings(world), EARLY)
     write_mark(run(world, "backup run web1", "snapshot create web1"), LATE)
@@ -96,12 +96,12 @@ def test_a_new_guest_starts_on_another_node_than_that_of_the_command(line):
     kvmha(world, "n2", f"{line} prefers=n1")
     kvmha(world, "n2", "guest start web2")
     assert invariants.find_places(world) == {"web1": "n1", "web2": "n1"}
-    assert read_cib(world).resource("web2").params["drbd_resources"] == "web2-vda web2-vdb"
+    assert live(world).records.resource("web2").params["drbd_resources"] == "web2-vda web2-vdb"
 
 
 def test_no_option_gives_a_guest_the_disk_of_another():
     line = f"guest create db1 memory=512M vcpu=1 disk=8M network=none image={IMAGE} options.drbd_resources={VDA}"
-    assert f"{VDA} is a disk of web1" in pair("guest").kvmha("n1", line, rc=2).err
+    assert f"{VDA} is a disk of web1" in pair().kvmha("n1", line, rc=2).err
 
 
 def test_a_named_resource_becomes_the_disk_of_a_new_guest():
@@ -187,8 +187,7 @@ def test_a_guest_goes_to_a_standby_on_drbd_and_comes_back():
         world.add_node(server).power_on()
         clusters.share_folder(world, [*names, server], folder)
         backup = sites.SETTINGS.format(folder).partition("\n")[2]
-        pools = POOLS.replace('"8.4"', '"8.4", primary: guest')
-        text = f"cluster: {site}\n{nodes}{pools}{backup}{sites.SECTIONS[site]}"
+        text = f"cluster: {site}\n{nodes}{POOLS}{backup}{sites.SECTIONS[site]}"
         common = render.render(cluster_yaml.parse(text, "cluster.yaml"))["drbd/global_common.conf"]
         for name in (*names, server):
             world.nodes[name].site = site

@@ -79,7 +79,7 @@ def test_a_host_that_does_not_answer_is_named_and_stops_nothing():
 
 
 def test_the_disks_of_a_pool_make_no_file_differ():
-    world = week.set_up_pair("guest")
+    world = week.set_up_pair()
     world.kvmha("n1", f"guest create new1 {week.FIELDS} --stopped", rc=0)
     answer = json.loads(world.kvmha("n1", f"{DIFF} --json", rc=0).out)
     assert answer["host_files"] == {"differing": {}, "not_compared": {}, "command": ""}

@@ -137,23 +137,6 @@ def test_a_host_dies_with_its_controller_while_a_guest_of_the_other_shuts_down()
     world.kvmha("n1", "guest start web1", rc=0)
 
 
-def test_that_happens_while_a_guest_stops_with_its_drbd_primary():
-    world = pair.pair("resource")
-    world.kvmha("n1", f"guest create db1 memory=512M vcpu=1 disk=16M network=none image={pair.IMAGE} prefers=n1", rc=0)
-    pace.slow_down(world, "shutdown_s")
-    world.guests.allow("web1", STOP, END)
-    set_role(world, "primary-web1-vda", "Stopped")
-    world.sleep(10)
-    hit(world, faults.MAINS, "n2")
-    world.sleep(200)
-    assert "  n1: stop primary-web1-vda\n" in world.story(500)
-    confirm_off(world)
-    expect_places(world, {"db1": "n1"})
-    assert world.wait_until(lambda: pair.replica(world, "n1", "web1-vda").role == "Secondary", 60)
-    set_role(world, "primary-web1-vda", "Started")
-    expect_places(world, {"db1": "n1", "web1": "n1"})
-
-
 @pytest.mark.parametrize(("important", "loser"), [("db1", "n2"), ("mail", "n1")])
 def test_the_side_with_the_higher_priority_survives_a_split_during_a_stop(important, loser):
     world = pair.busy_pair()

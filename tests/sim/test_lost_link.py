@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.resources.drbd import cluster_nodes, lasting_file, peer_data_store, shared_answer
 from kvmha.tools.pacemaker import crm_mon
-from tests.sim import clusters, faults, held_roles, invariants, pace, pair
+from tests.sim import faults, held_roles, invariants, pace, pair
 from tests.sim.guests import END, STOP
 from tests.sim.test_held_roles import VDA, VDB, at_step, find_pids, open_device
 from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit, hit_in_migration, list_migrating
@@ -29,8 +29,8 @@ def restore_link(world):
     held_roles.come_to_rest(world)
 
 
-def begin_migration(build=held_roles.with_bystanders):
-    world = build()
+def begin_migration():
+    world = held_roles.with_bystanders()
     world.part(pace.Pace).migration_s = 60.0
     world.start("n1", "kvmha", "migrate", "web1", "n2")
     assert world.wait_until(lambda: len(held_roles.find_web1(world)) == 2, 60)
@@ -145,40 +145,6 @@ def test_a_target_that_has_stepped_down_takes_over_from_a_source_that_was_dead()
     world.sleep(1)
     assert pair.replica(world, "n2", VDA).role == "Secondary"
     expect_places(world, dict.fromkeys(PLACES, "n2"))
-
-
-@clusters.stored
-def with_drbd_primaries():
-    world = pair.pair("resource")
-    world.kvmha("n2", f"guest create mail memory=512M vcpu=1 disk=8M network=none image={pair.IMAGE} prefers=n2", rc=0)
-    clusters.age(world)
-    world.events.clear()
-    return world
-
-
-@pytest.mark.parametrize("first", ["n1", "n2"])
-@pytest.mark.parametrize("seconds", [12, 90])
-def test_behind_a_drbd_primary_it_costs_a_restart_of_that_guest_and_no_host(first, seconds):
-    world = begin_migration(with_drbd_primaries)
-    world.guests.allow("web1", END, STOP)
-    notice_loss(world, first)
-    world.after(seconds, world.cut_path, "drbd", False)
-    world.sleep(60)
-    # Once the replicas are equal again, the restart may be on either node.
-    expect_places(world, {"web1": invariants.find_places(world)["web1"], "mail": "n2"}, 0)
-    assert " fences " not in world.story(1000)
-    pace.speed_up(world)
-    world.sleep(40)
-    world.guests.orders.clear()
-
-
-def test_behind_a_drbd_primary_no_target_steps_down_for_a_dead_source():
-    world = begin_migration(with_drbd_primaries)
-    hit(world, faults.POWER, "n1")
-    notice_loss(world, "n2")
-    world.sleep(2)
-    assert pair.replica(world, "n2", VDA).role == "Primary"
-    expect_places(world, {"web1": "n2", "mail": "n2"})
 
 
 # ------------------------------------------------------------------ many disks

@@ -13,7 +13,7 @@ from kvmha.features.migration.pacemaker_move import PacemakerMove
 from tests.sim import clusters, driver, faults, invariants, pace
 from tests.sim.guests import DROP, END
 from tests.sim.moments import held, held_at_call
-from tests.sim.pair import edit_cib, pair
+from tests.sim.pair import edit_cib
 from tests.sim.tools import libvirt_migration, timers
 from tests.sim.tools.qemu import Habits
 from tests.sim.verbs.disks import pool_disks
@@ -141,13 +141,6 @@ def test_the_next_run_clears_the_failure_of_a_killed_one_last_on_its_source():
     assert "web1: migrated from n3 to n2" in world.kvmha("n1", "migrate web1 n2", rc=0).out
     assert trace.events == [ASKED, WITHDRAWN, *(f"refresh on n{number}" for number in "123"), REMOVED, ASKED, REMOVED]
     check_places(world, web1="n2")
-
-
-def test_a_guest_whose_primary_role_moves_with_it_is_not_left_half_moved():
-    world = pair("resource")
-    trace = Trace(world)
-    world.kvmha("n1", "migrate web1 n2", rc=0)
-    assert trace.events == [("INFINITY", ""), REMOVED]
 
 
 def test_further_interruptions_do_not_leave_the_guest_half_over():

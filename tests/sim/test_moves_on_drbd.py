@@ -47,7 +47,7 @@ def interrupt(world, line, step):
 
 
 def stopped_pair():
-    world = pair("guest")
+    world = pair()
     world.guests.allow("web1", STOP)
     world.kvmha("n1", "guest stop web1", rc=0)
     world.settle()
@@ -65,7 +65,7 @@ def stopped_pair():
     ],
 )
 def test_a_migration_that_fails_leaves_the_guest_and_tells_why_on_the_other_node(line, step, reason):
-    world = pair("guest")
+    world = pair()
     world.on_step = lambda _process, name: step in name
     done = world.kvmha("n2", line, rc=1)
     world.on_step = None
@@ -75,27 +75,16 @@ def test_a_migration_that_fails_leaves_the_guest_and_tells_why_on_the_other_node
     check_stayed(world)
 
 
-def test_so_does_one_that_is_interrupted():
-    world = pair("guest")
-    done = interrupt(world, "migrate web1 n2", "migrate web1: memory")
+@pytest.mark.parametrize("step", ["migrate web1: memory", "--allow-two-primaries=yes"])
+def test_so_does_one_that_is_interrupted(step):
+    world = pair()
+    done = interrupt(world, "migrate web1 n2", step)
     assert (done.rc, "web1: not migrated, still runs on n1: aborted" in done.out) == (130, True), done.out
     check_stayed(world)
 
 
-@pytest.mark.parametrize("step", ["migrate web1: memory", "--allow-two-primaries=yes"])
-def test_behind_a_primary_resource_the_command_tells_of_the_restart(step):
-    world = pair("resource")
-    world.guests.allow("web1", STOP, END)
-    done = interrupt(world, "migrate web1 n2", step)
-    world.settle()
-    assert f"web1: restarted on {invariants.find_places(world)['web1']}, its memory is lost" in done.out
-    assert "kvmha drbd convert" in done.out.splitlines()[-1]
-    assert "stays on" not in done.err
-
-
-def test_also_if_that_is_on_the_source():
-    world = pair("resource")
-    world.guests.allow("web1", STOP, END)
+def test_so_does_one_whose_target_is_lost():
+    world = pair()
 
     def lose_target(_process, name):
         if "migrate web1: memory" in name:
@@ -105,13 +94,13 @@ def test_also_if_that_is_on_the_source():
         return False
 
     world.on_step = lose_target
-    assert "web1: restarted on n1, its memory is lost" in world.kvmha("n1", "migrate web1 n2", rc=1).out
+    assert "web1: not migrated, still runs on n1" in world.kvmha("n1", "migrate web1 n2", rc=1).out
 
 
 @pytest.mark.parametrize("lost", ["n1", "drbd"])
 def test_replicas_meet_again_that_were_parted_before_the_hook_ran(lost):
     """The source has allowed two primaries on the target too, which has no mark of that yet."""
-    world = pair("guest")
+    world = pair()
 
     def cut(_process, name):
         if "migrate web1: prepare" in name:
@@ -132,14 +121,14 @@ def test_replicas_meet_again_that_were_parted_before_the_hook_ran(lost):
 
 @pytest.mark.lasting_fault("a replica that was disconnected by hand")
 def test_a_target_with_one_disk_out_of_step_is_refused():
-    world = pair("guest")
+    world = pair()
     world.run("n2", "drbdadm", "disconnect", VDB)
     world.settle()
     assert "not connected to n2" in world.kvmha("n1", "migrate web1 n2", rc=2).err
 
 
 def test_so_is_one_without_the_hook():
-    world = pair("guest")
+    world = pair()
     world.nodes["n2"].files.remove(HOOK)
     world.kvmha("n2", "cluster facts --publish", rc=0)
     for node in NODES:
@@ -166,13 +155,13 @@ def test_a_primary_that_is_left_is_a_fault_on_both_nodes():
 
 
 def test_so_are_two_primaries_outside_a_migration():
-    world = pair("guest")
+    world = pair()
     replica(world, "n2", VDA).role = replica(world, "n1", VDA).peer_role = "Primary"
     assert ("drbd roles", "bad") in Status(world).levels
 
 
 def test_each_node_has_its_reason_if_each_lacks_one_disk():
-    world = pair("guest")
+    world = pair()
     world.guests.allow("web1", STOP)
     for node, name in (("n2", VDA), ("n1", VDB)):
         world.run(node, "crm_attribute", "--lifetime", "reboot", "--name", f"drbd-promotion-score-{name}", "--delete")
@@ -183,7 +172,7 @@ def test_each_node_has_its_reason_if_each_lacks_one_disk():
 
 
 def test_a_failover_is_predicted_without_a_primary_resource():
-    world = pair("guest")
+    world = pair()
     assert Status(world).protected == {"web1"}
     out = world.kvmha("n1", "whatif kill n1", rc=0).out
     assert "primary-" not in out
@@ -196,7 +185,7 @@ def test_a_failover_is_predicted_without_a_primary_resource():
 
 @pytest.mark.parametrize("survivor", NODES)
 def test_after_a_shutdown_either_node_starts_alone_and_loses_nothing(survivor):
-    world = pair("guest")
+    world = pair()
     dead = next(node for node in NODES if node != survivor)
     world.guests.allow("web1", STOP)
     world.kvmha("n1", power.SHUT_DOWN, rc=0)
@@ -213,7 +202,7 @@ def test_after_a_shutdown_either_node_starts_alone_and_loses_nothing(survivor):
 
 
 def test_a_loss_is_accepted_disk_by_disk_and_a_stopped_guest_lets_heal_discard_it():
-    world = pair("guest")
+    world = pair()
     for name in (VDA, VDB):
         world.run("n2", "drbdadm", "disconnect", name)
     world.settle()
@@ -242,7 +231,7 @@ def test_a_loss_is_accepted_disk_by_disk_and_a_stopped_guest_lets_heal_discard_i
 @pytest.mark.parametrize("node", NODES)
 @pytest.mark.lasting_fault("a replica that was disconnected by hand")
 def test_a_guest_starts_again_on_a_replica_that_was_disconnected_by_hand(node):
-    world = pair("guest")
+    world = pair()
     world.run(node, "drbdadm", "disconnect", VDB)
     world.settle()
     world.guests.allow("web1", END)
@@ -264,6 +253,6 @@ def test_so_does_it_in_a_split_brain_where_it_has_run_until_that_node_reboots():
 
 
 def test_a_guest_that_is_not_managed_refuses_the_drain_of_its_peer():
-    world = pair("guest")
+    world = pair()
     edit_cib(world, lambda root: set_value(root, require_element(root, "web1"), "meta_attributes", "is-managed", "0"))
     assert "do not stop while it is not managed" in world.kvmha("n1", "drain n2", rc=2).err

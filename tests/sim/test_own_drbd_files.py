@@ -21,7 +21,7 @@ resource own {
 
 
 def test_the_common_file_of_own_resources_is_replaced_only_with_override_and_then_without():
-    world = week.set_up_pair("guest")
+    world = week.set_up_pair()
     files = world.nodes["n2"].files
     rendered = files.read(COMMON)
     files.put(COMMON, BY_HAND)

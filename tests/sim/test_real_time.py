@@ -62,8 +62,8 @@ def test_a_host_dies_with_its_controller_and_is_confirmed_to_be_off_after_a_week
     expect_places(world, ALL_ON_N1)
 
 
-def test_a_guest_with_a_drbd_primary_and_a_service_waits_for_that_too():
-    world = pair.pair("resource")
+def test_a_guest_with_a_service_waits_for_that_too():
+    world = pair.pair()
     world.part(Services).guests["10.77.0.51"] = "web1"
     world.kvmha("n1", "guest set web1 service.probe=tcp://10.77.0.51:80 service.interval=20", rc=0)
     world.skip_time(400)

@@ -13,7 +13,7 @@ from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.actions.pools.drbd_storage import CAPTURE_TAG, DrbdStorage
 from kvmha.actions.pools.live_pools import open_pools
 from kvmha.actions.sandbox import copy_watch
-from kvmha.cluster.description import cluster_yaml, primary_role
+from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.state import cluster_source
 from kvmha.features.apply import drbd_ties
 from kvmha.features.migration import balance
@@ -21,23 +21,19 @@ from kvmha.features.update import guest_moves, handover, node_membership, runner
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.update_run import RUNNING, UpdateRun
 from kvmha.resources.drbd.held_role import HeldRole, OcfError
-from kvmha.tools.pacemaker.cib import editor
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from tests.sim import clusters, faults
-from tests.sim.guests import STOP
+from tests.sim.described import live
 from tests.sim.moments import held, held_at_call
 from tests.sim.pair import edit_cib, empty_pair, pair, replica
 from tests.sim.refusals import (
     assert_call_refused,
     assert_refused,
     set_by_hand,
-    unharmed,
 )
 from tests.sim.tools import timers
 from tests.sim.tools.lvm import Lvm
 from tests.sim.tools.packages import Packages
 from tests.sim.verbs.backups import run
-from tests.sim.verbs.conversion import YAML, earlier_pair, read_cib
 from tests.sim.verbs.guests import find_defined, find_qemu
 from tests.sim.verbs.pair import (
     VDA,
@@ -50,27 +46,7 @@ from tests.sim.verbs.pair import (
 )
 from tests.sim.verbs.updates import outdated
 
-
-def test_a_guest_in_maintenance_is_not_converted():
-    world = earlier_pair()
-    set_by_hand(world, "web1", "is-managed", "false")
-    assert_refused(world, "drbd convert", "web1: the cluster does not manage it")
-
-
-def test_a_pair_with_a_half_made_disk_is_not_converted():
-    world = earlier_pair()
-    with held(world, "disk move web1 vda slow", "blockCopy") as move:
-        move.command.end()
-    assert_refused(world, "drbd convert", "a command has not finished its move")
-    assert_refused(world, "drbd convert", "is being made or moved")
-
-
-def test_a_pair_with_an_interrupted_migration_is_not_converted():
-    """The watch would remove the constraint within seconds."""
-    world = timers.stop(earlier_pair())
-    with held(world, "migrate web1 n2", "cibadmin --patch", "crm_mon") as migrate:
-        migrate.command.end()
-    assert_refused(world, "drbd convert", "has a constraint of kvmha migrate")
+YAML = "/root/cluster.yaml"
 
 
 def test_a_last_replica_with_old_data_does_not_grow():
@@ -123,15 +99,6 @@ def test_a_node_whose_guest_can_no_longer_leave_is_not_updated():
     assert "n2: cannot be drained" in update.done.err, update.done.err
     assert find_qemu(world, "db1") is qemu
     assert world.nodes["n2"].part(Packages).versions == versions
-
-
-def test_a_pair_is_not_converted_if_a_parameter_would_be_lost():
-    world = earlier_pair()
-    world.guests.allow("web1", STOP)
-    run(world, "guest stop web1")
-    role = min(primary_role.list_primaries(read_cib(world)))
-    set_by_hand(world, role, "drbdconf", "/etc/drbd.conf", "instance_attributes")
-    assert_refused(world, "drbd convert", "has drbdconf=/etc/drbd.conf, but")
 
 
 def test_a_command_whose_claim_the_cluster_has_not_recorded_does_nothing(monkeypatch):
@@ -245,7 +212,7 @@ def test_a_drill_does_not_cut_the_only_link_of_a_node():
 
 
 def test_a_guest_gets_no_disk_that_one_of_its_nodes_would_lack():
-    world = empty_pair("guest", ("n1", "n2", "n3"))
+    world = empty_pair(("n1", "n2", "n3"))
     clusters.add_guest(world, "n1", "db1", fields="prefers=n1")
     assert_refused(world, "disk add db1 8M pool=fast", "may run on n3, where fast has no replica")
 
@@ -283,39 +250,12 @@ def test_nothing_of_backups_begins_during_a_migration():
     assert answers == [copy_watch.GUESTS_MOVED, False, "", False]
 
 
-def test_a_pair_with_a_failed_guest_is_not_converted(monkeypatch):
-    def with_failed_guest(status, name, find=ClusterStatus.resource):
-        seen = find(status, name)
-        return seen.replace(is_failed=True) if name == "web1" else seen
-
-    world = earlier_pair()
-    with unharmed(world, "the conversion"), monkeypatch.context() as patch:
-        patch.setattr(ClusterStatus, "resource", with_failed_guest)
-        assert "web1: has failed" in world.kvmha("n1", "drbd convert", rc=2).err
-
-
-def test_a_pair_is_not_converted_if_a_role_is_in_a_group():
-    world = earlier_pair()
-    role = min(primary_role.list_primaries(read_cib(world)))
-
-    def put_into_group(root):
-        primitive = editor.find_element(root, role)
-        group = root.makeelement("group", {"id": "by-hand"})
-        primitive.getparent().append(group)
-        group.append(primitive)
-
-    edit_cib(world, put_into_group)
-    world.settle()
-    assert_refused(world, "drbd convert", f"{role}: differs from what cluster.yaml creates")
-
-
 def test_a_description_cannot_drop_a_disk_that_a_guest_has_open():
     world = pair()
 
     def drop_disk(host):
-        live = read_cib(world)
         described = cluster_yaml.parse(f"{host.read(YAML)}guests: [{{name: web1}}]\n", YAML)
-        drbd_ties.keep_open_disks(host, described, live)
+        drbd_ties.keep_open_disks(host, described, live(world).records)
 
     assert_call_refused(world, drop_disk, f"web1: may still have {VDA} open")
 

@@ -100,7 +100,7 @@ def test_an_empty_replica_is_found_and_filled_without_a_command():
 
 @pytest.mark.forged("a replica lacks data")
 def test_a_small_disk_gets_its_end_without_a_command():
-    world = timers.stop(pair("guest"), TIMER)
+    world = timers.stop(pair(), TIMER)
     last = replica(world, "n1", DISK).size - 512
     spoil(world, "n1", last, data=b"second GPT")
     edit_cib(world, forget_origin)
@@ -146,7 +146,7 @@ def test_a_replica_that_is_being_mended_starts_no_guest():
 
 
 def test_the_status_has_the_age_of_the_comparison_and_says_when_it_is_overdue():
-    world = let_timer_run(pair("guest"), days=1)
+    world = let_timer_run(pair(), days=1)
     ((level, said),) = find_points(world)
     assert (level, said.startswith("2 disks, the longest ago ")) == ("well", True)
     assert "kvmha-compar" not in world.kvmha("n1", "cluster diff /root/cluster.yaml", rc=0).out

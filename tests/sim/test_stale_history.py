@@ -54,9 +54,9 @@ def test_a_migration_that_is_under_way_keeps_its_entry():
     assert seen == [0, 1]
 
 
-def test_the_watch_changes_nothing_while_a_guest_is_half_moved():
-    world = timers.stop(pair("resource"))
-    codes = []
+def test_the_watch_changes_nothing_while_a_guest_migrates():
+    world = timers.stop(pair())
+    outcomes = []
     probe_again(world, "drbd-web1-vda", "n2")
     # The watch has two things to write: the probe's entry is stale, and a killed repair has left its mark.
     (partition,) = invariants.find_partitions(world)
@@ -65,15 +65,17 @@ def test_the_watch_changes_nothing_while_a_guest_is_half_moved():
     partition.configuration_changed()
     world.settle()
 
-    def run_in_between(process, _name):
-        if process.argv[-1] == "migrate_from" and process.argv[0].endswith("DRBDPrimary"):
+    def run_in_between(_process, name):
+        if "migrate web1: memory" in name:
             world.on_step = None
-            codes.extend(world.run(node, "kvmha", "cluster", "watch").rc for node in ("n1", "n2"))
+            epoch = find_root(world).get("epoch")
+            outcomes.extend(world.run(node, "kvmha", "cluster", "watch").rc for node in ("n1", "n2"))
+            outcomes.append(find_root(world).get("epoch") == epoch)
         return False
 
     world.on_step = run_in_between
     world.kvmha("n1", "migrate web1 n2", rc=0)
-    assert codes == [0, 0]
+    assert outcomes == [0, 0, True]
 
 
 def test_a_guest_that_a_probe_has_found_running_is_reloaded():
@@ -95,15 +97,12 @@ def test_also_for_a_change_by_hand_after_the_watch():
     assert "n2: reload-agent db1" in world.story()
 
 
-@pytest.mark.parametrize(
-    ("build", "stopped"),
-    [(clusters.three_nodes, "VirtualDomain"), (pair, "VirtualDomain"), (lambda: pair("resource"), "DRBDPrimary")],
-)
-def test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop(build, stopped):
+@pytest.mark.parametrize("build", [clusters.three_nodes, pair])
+def test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop(build):
     world = build()
 
     def lose_source(process, _name):
-        if process.argv[-1] == "stop" and process.argv[0].endswith(stopped):
+        if process.argv[-1] == "stop" and process.argv[0].endswith("VirtualDomain"):
             world.on_step = None
             world.after(0, invariants.cut_power, world, world.nodes["n1"])
             world.sleep(1)

@@ -33,7 +33,7 @@ FAR = 20 * GIB
 @clusters.stored
 def large_disk():
     """Return the pair with web1 on n1, whose disk has data at its start and at FAR."""
-    world = run(set_up_pair("guest"), f"guest create web1 {FIELDS}")
+    world = run(set_up_pair(), f"guest create web1 {FIELDS}")
     invariants.watch(world)
     invariants.write_records(world, 8)
     write(world, FAR, "far")
@@ -178,7 +178,7 @@ def compared(mocker):
 
 
 def test_disks_and_clones_that_were_made_without_a_host_cost_it_only_their_data(compared):
-    world = set_up_pair("guest")
+    world = set_up_pair()
     lose(world, "n2")
     run(world, f"guest create web1 {FIELDS}", "backup run web1")
     write(world, FAR, "far")
@@ -226,7 +226,7 @@ CLONE = "guest clone web1 web2 --stopped --keep-identity"
 
 
 def test_a_guest_is_paused_for_its_clone_only_while_the_volumes_are_made():
-    world = pair("guest")
+    world = pair()
     programs = []
 
     def note(_process, name):
@@ -241,7 +241,7 @@ def test_a_guest_is_paused_for_its_clone_only_while_the_volumes_are_made():
 
 
 def test_a_clone_is_made_again_if_a_replica_missed_a_write_and_has_caught_up_since():
-    world = pair("guest")
+    world = pair()
     capture = DrbdStorage.capture
     missed = []
 

@@ -30,7 +30,7 @@ def find_pool(world, node="n1"):
 @clusters.stored
 def large_chunks():
     """Return the pair with chunks of 1 MiB, and web1, which has a file at FAR and a backup."""
-    world = set_up_pair("guest")
+    world = set_up_pair()
     for node in NODES:
         find_pool(world, node).chunk_size = MIB
     invariants.watch(run(world, f"guest create web1 {FIELDS}"))

@@ -22,8 +22,6 @@ from tests.sim.verbs.cluster import DESCRIPTION
 from tests.sim.verbs.pair import list_volumes, read_disks
 from tests.sim.week import FIELDS, bring_back, catch_up, describe_pools, lose, set_up_pair, wipe, without_n2
 
-RARE = pytest.mark.slow(rare="an ordinary test has the same story in the other form")
-
 
 def run(world, *lines, node="n1"):
     for line in lines:
@@ -41,9 +39,8 @@ def list_failures(world):
     return invariants.find_partitions(world)[0].cib.root.xpath("//nvpair[starts-with(@name, 'fail-count')]/@name")
 
 
-@pytest.mark.parametrize("form", ["guest", pytest.param("resource", marks=RARE)])
-def test_one_host_is_enough_for_a_week(form):
-    world = set_up_pair(form)
+def test_one_host_is_enough_for_a_week():
+    world = set_up_pair()
     run(world, f"guest create web1 {FIELDS} prefers=n2", "disk add web1 8M pool=slow", "backup run web1")
     run(world, f"guest create base {FIELDS} --stopped")
     lose(world, "n2")
@@ -85,9 +82,8 @@ def test_one_host_is_enough_for_a_week(form):
     assert b"imported" in replica(world, "n2", "old1-vda").records.values()
 
 
-@pytest.mark.parametrize("form", [pytest.param("guest", marks=RARE), "resource"])
-def test_a_drained_host_catches_up_when_it_is_undrained(form):
-    world = pair(form)
+def test_a_drained_host_catches_up_when_it_is_undrained():
+    world = pair()
     timers.stop(world)
     run(world, "drain n2")
     assert "run the command on n1" in world.kvmha("n2", "disk add web1 8M", rc=2).err
@@ -130,7 +126,7 @@ def test_a_disk_does_not_grow_past_a_host_that_has_just_come_back():
 
 
 def test_old_data_are_not_cloned_while_the_host_with_the_newer_ones_is_off():
-    world = pair("guest")
+    world = pair()
     world.guests.allow("web1", STOP, END)
     world.cut_path("drbd")
     world.sleep(120)
@@ -176,7 +172,7 @@ def test_a_snapshot_that_was_removed_without_a_host_does_not_come_back_with_it()
 
 @pytest.mark.slow(rare="a pool on two of three nodes")
 def test_a_third_node_works_on_a_pair_of_which_one_is_off_and_is_not_needed_itself():
-    world = empty_pair("guest", ("n1", "n2", "n3"))
+    world = empty_pair(("n1", "n2", "n3"))
     invariants.watch(world)
     lose(world, "n2")
     run(world, f"guest create web1 {FIELDS} prefers=n1", "disk add web1 8M")
@@ -243,7 +239,7 @@ def resize_pool(world, node, chunks):
 @clusters.stored
 def with_clones():
     """Return the pair with a template and two clones of it, and a guest whose data are its own."""
-    world = pair("guest")
+    world = pair()
     run(world, f"guest create base {FIELDS} --stopped", f"guest create idle {FIELDS} --stopped priority=0")
     for name in ("base-vda", "idle-vda"):
         fill(world, name)

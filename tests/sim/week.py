@@ -68,20 +68,20 @@ def catch_up(world):
 
 
 @clusters.stored
-def without_n2(*form):
+def without_n2():
     """Return the pair, of which n2 is dead and fenced."""
-    world = pair(*form)
+    world = pair()
     lose(world, "n2")
     return world
 
 
 @clusters.stored
-def set_up_pair(form):
+def set_up_pair():
     """Return a pair without guests that kvmha cluster setup has made, with pools and a repository."""
     world = cluster.bare_hosts()
     clusters.share_folder(world, NODES)
     files = world.nodes["n1"].files
-    text = files.read(cluster.DESCRIPTION).decode() + POOLS.replace('"8.4"', f'"8.4", primary: {form}') + BACKUP
+    text = files.read(cluster.DESCRIPTION).decode() + POOLS + BACKUP
     files.put(cluster.DESCRIPTION, text)
     for node in world.nodes.values():
         add_pools(node)

@@ -13,7 +13,6 @@ from kvmha.policy.cluster_snapshot import (
     FENCING,
     GUEST,
     INFINITY,
-    PRIMARY,
     ClusterSnapshot,
     ColocationScore,
     LocationScore,
@@ -95,17 +94,17 @@ def snapshot(*resources: Resource, lost: tuple[str, ...] = (), **more) -> Cluste
             id="fencing-without-quorum",
         ),
         pytest.param(
-            snapshot(guest("primary", kind=PRIMARY, disks=("r1",))),
-            [Step(act=START, node="n1", resource="primary")],
+            snapshot(guest("db", holds_disks=True, disks=("r1",))),
+            [Step(act=START, node="n1", resource="db")],
             "n1, whose replica has no promotion score",
             id="promotion-of-an-unknown-replica",
         ),
         pytest.param(
             snapshot(
-                guest("primary", kind=PRIMARY, disks=("r1",)),
+                guest("db", holds_disks=True, disks=("r1",)),
                 replicas=(ReplicaScore(disk="r1", resource="drbd", node="n1", score=10),),
             ),
-            [Step(act=START, node="n1", resource="primary")],
+            [Step(act=START, node="n1", resource="db")],
             None,
             id="promotion",
         ),
@@ -146,8 +145,7 @@ def drawn(seed: int) -> ClusterSnapshot:
         Resource(
             name="drbd", agent="ocf:kvmha:DRBD", is_clone=True, nodes=tuple(sorted(each.node for each in replicas))
         ),
-        guest("primary", *on, kind=PRIMARY, disks=("r1",), is_movable=True),
-        guest("db", *on, is_movable=True, stickiness=chance.choice((0, 100))),
+        guest("db", *on, holds_disks=True, disks=("r1",), is_movable=True, stickiness=chance.choice((0, 100))),
         *(
             guest(
                 name,
@@ -160,7 +158,7 @@ def drawn(seed: int) -> ClusterSnapshot:
         ),
     ]
     preferences = [
-        LocationScore(id=f"known-{name}", resource="primary", node=name, score=each.score if each.score else -INFINITY)
+        LocationScore(id=f"known-{name}", resource="db", node=name, score=each.score if each.score else -INFINITY)
         for name in names
         for each in [
             next((one for one in replicas if one.node == name), ReplicaScore(disk="", resource="", node="", score=None))
@@ -172,8 +170,7 @@ def drawn(seed: int) -> ClusterSnapshot:
         if chance.random() < 0.4
     ]
     pairings = [
-        ColocationScore(id="a", resource="primary", with_resource="drbd", score=INFINITY),
-        ColocationScore(id="b", resource="db", with_resource="primary", score=INFINITY),
+        ColocationScore(id="a", resource="db", with_resource="drbd", score=INFINITY),
     ]
     if len(guests) > 1 and chance.random() < 0.4:
         score = chance.choice((INFINITY, -INFINITY, 100, -100))
