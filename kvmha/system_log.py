@@ -15,7 +15,7 @@ FIELDS = {
     "EVENT": "the action of an agent (`start`, `stop`, `migrate_to`), or `after-migration`, `decision`, `override`, "
     "`request-fencing`, `alert`, `backup`, `snapshot`, `site`, `drill`",
     "NODE": "the node that wrote the line",
-    "AGENT": "the agent that wrote it: `VirtualDomain`, `FloatingIP`, `DRBD`, `DRBDPrimary`, or a handler of DRBD",
+    "AGENT": "the agent that wrote it: `VirtualDomain`, `FloatingIP`, `DRBD`, or a handler of DRBD",
     "RESOURCE": "the resource, by its name in the cluster",
     "GUEST": "the guest; twice where the cluster and libvirt have different names for it",
     "TARGET": "the other node: of a migration, or the one that is fenced",
@@ -33,7 +33,6 @@ AGENTS = (
     "VirtualDomain",
     "FloatingIP",
     "DRBD",
-    "DRBDPrimary",
     "drbd-fence-peer",
     "drbd-before-resync",
     "drbd-before-stop",

@@ -47,7 +47,6 @@ replication:
   max_rate: 100
   min_rate: 20
   verify_algorithm: crc32c
-  # primary: resource       # a DRBDPrimary for each disk, as before kvmha drbd convert
 
 # Where kvmha guest create and kvmha disk add make disks; the first pool is the default.
 # pools:

@@ -106,7 +106,6 @@ def _list_commands(host: Host, wanted: WantedCluster, plan: ApplyPlan, flavour: 
     live = cib.parse(plan.before or apply_plan.EMPTY_CIB)
     complete = wanted.beside_other_guests(live, plan.comparison).records
     lines = difference_commands.command_lines(plan.comparison.to_do(), complete, live, flavour)
-    lines = ["kvmha drbd convert", *lines] if plan.converts else lines
     return lines if plan.is_there else _setup_commands(wanted, flavour) + lines
 
 
@@ -207,8 +206,6 @@ def _without_added_guests(by_hand: Sequence[Difference]) -> tuple[list[str], lis
     suffixes = tuple(f"-{order}-{guest}" for guest in guests for order in ("then", "stops-after"))
     constraints = (each.item.id for each in added if each.item.kind == CONSTRAINT)
     own = {*guests, *(name for name in constraints if name.startswith(prefixes) or name.endswith(suffixes))}
-    roles = {name for each in added if each.item.id in own for name in each.item.refers if name.startswith("primary-")}
-    own |= {f"{role}-with-{other}" for role in roles for other in roles}
     return guests, [each for each in by_hand if each.item.id not in own]
 
 

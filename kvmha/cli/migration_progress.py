@@ -87,9 +87,7 @@ def format_result(move: PacemakerMove) -> str:
         pacemaker_move.NOWHERE: "not running, the cluster decides what to do",
         pacemaker_move.LATE: f"the move has not ended after {duration}, the cluster continues it by itself",
     }
-    line = f"{name}: {messages.get(result.result, result.result)}{f': {result.reason}' if result.reason else ''}"
-    is_avoidable = result.result == pacemaker_move.RESTARTED and move.guest.has_primary_role
-    return f"{line} (after kvmha drbd convert, a failed migration restarts nothing)" if is_avoidable else line
+    return f"{name}: {messages.get(result.result, result.result)}{f': {result.reason}' if result.reason else ''}"
 
 
 def progress_cells(move: PacemakerMove, predictions: Mapping[str, MigrationPrediction | None]) -> tuple[str, ...]:

@@ -72,6 +72,8 @@ def format_hint(parent: str, word: str, siblings: Collection[str], verbs: Verbs)
     """Return the question for a word that is none of the ``siblings`` below a verb, or below none; or nothing."""
     import difflib
 
+    if (parent, word) == ("drbd", "convert"):
+        return "that is a verb of kvmha 0.4, to be run before the upgrade"
     meant = MEANT.get(f"{parent} {word}".strip()) or tuple(_find_elsewhere(parent, word, verbs))
     if not meant:
         meant = tuple(f"{parent} {close}".strip() for close in difflib.get_close_matches(word, siblings, 1, 0.8))

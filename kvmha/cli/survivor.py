@@ -49,6 +49,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if not args.json and not (args.if_coordinator and survival.act == KEEP):
         for line in report_lines(survival, is_applied=is_applied, is_written=is_written, problem=problem):
             report.step(line)
+        for unread in plan.snapshot.unread if args.cib else ():
+            report.step(f"ignored: {unread}")
     report.finish(**plain(survival), written=is_written, problem=problem)
     if args.if_coordinator:
         # The next run checks again; a unit that fails every minute of an outage helps nobody.

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy import timing
 from kvmha.policy.action_queue import ActionQueue, find_action_limit, find_slowdown, read_limit
-from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST, PRIMARY, REPLICA
+from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST, REPLICA
 from kvmha.policy.scheduler_plan import FENCE
 from kvmha.policy.timing import TimeRange, exact_time
 from kvmha.policy.timing.recovery import START_USUAL_S
@@ -37,12 +37,12 @@ USUAL_S = {
     (ADDRESS, "stop"): 0.2,
     (REPLICA, "start"): 3.0,
     (REPLICA, "stop"): 1.0,
-    (PRIMARY, "start"): 1.0,
-    (PRIMARY, "stop"): 0.5,
     (FENCING, "start"): 1.0,
     (FENCING, "stop"): 0.1,
 }
 """What an action takes where the cluster's history does not tell: about, on an idle node."""
+
+PROMOTION_S = 1.0
 
 OTHER_S = 1.0
 
@@ -75,7 +75,7 @@ def time_of_decision(snapshot: ClusterSnapshot, after: TimeRange) -> TimeRange:
 def expected_start_s(resource: Resource) -> float | None:
     """Return what a start takes, with the promotion of the disks that a guest holds; None for the usual time."""
     if resource.start_s is None and resource.holds_disks:
-        return USUAL_S[GUEST, "start"] + USUAL_S[PRIMARY, "start"]
+        return USUAL_S[GUEST, "start"] + PROMOTION_S
     return resource.start_s
 
 

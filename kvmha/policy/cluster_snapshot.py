@@ -41,11 +41,10 @@ Where placement-strategy counts, Pacemaker starts nothing that takes what no nod
 """
 
 # What a resource is: a KVM guest, a floating IP, a side of a DRBD resource, the right to write it, a fence device.
-ResourceKind = Literal["guest", "address", "replica", "primary", "fencing", "other"]
+ResourceKind = Literal["guest", "address", "replica", "fencing", "other"]
 GUEST: Final = "guest"
 ADDRESS: Final = "address"
 REPLICA: Final = "replica"
-PRIMARY: Final = "primary"
 FENCING: Final = "fencing"
 OTHER: Final = "other"
 

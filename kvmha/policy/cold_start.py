@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy import action_times, timing
 from kvmha.policy.action_queue import ActionQueue, find_action_limit
-from kvmha.policy.cluster_snapshot import PRIMARY, REPLICA
+from kvmha.policy.cluster_snapshot import REPLICA
 from kvmha.policy.formats import format_duration
 from kvmha.policy.peer_data import CLIENT, EQUAL
 from kvmha.policy.start_order import start_waves
@@ -70,7 +70,6 @@ def predict_start_s(snapshot: ClusterSnapshot, after: Mapping[str, Sequence[str]
     guests = {guest.name: guest for guest in snapshot.guests if guest.is_wanted}
     decided_s = action_times.time_of_decision(snapshot, timing.exact_time(election_s + PROBES_S)).usual_s
     replica_s = action_times.USUAL_S[REPLICA, "start"]
-    promotion_s = action_times.USUAL_S[PRIMARY, "start"]
     nodes = len(snapshot.members) or 1
     queue = ActionQueue(find_action_limit(snapshot) * nodes)
     answers_s: dict[str, float] = {}
@@ -78,7 +77,7 @@ def predict_start_s(snapshot: ClusterSnapshot, after: Mapping[str, Sequence[str]
         for name in wave:
             guest = action_times.with_other_starts(snapshot, guests[name], len(guests) / nodes)
             start_s = timing.start_time(guest.start_timeout_s, action_times.expected_start_s(guest)).usual_s
-            disks_s = replica_s + (0.0 if guest.holds_disks else promotion_s) if guest.disks else 0.0
+            disks_s = replica_s + (0.0 if guest.holds_disks else action_times.PROMOTION_S) if guest.disks else 0.0
             runs_s = queue.take(timing.exact_time(decided_s + disks_s)).usual_s + start_s
             queue.hold(timing.exact_time(runs_s))
             others_s = [answers_s.get(other, 0.0) for other in after.get(guest.name, ())]

@@ -159,11 +159,7 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
     if guest.mode == "cold":
         reasons.append(_reason("mode-cold", FORBIDS, "migration_mode=cold: no live migration"))
     if guest.is_movable and guest.mode != "cold" and not guest.keeps_running:
-        message = with_remedy(
-            "an aborted migration ends in a restart, because the Primary role of the disk moves with the guest: "
-            "the cluster stops both on both nodes",
-            advise("kvmha drbd convert", "ends that"),
-        )
+        message = "an aborted migration ends in a restart: migrate_to lacks on-fail=block"
         reasons.append(_reason("abort-restarts", DEPENDS, message))
     return reasons
 

@@ -46,7 +46,6 @@ RECORD_BLOCKS = (
     "kvmha-deleted-minor-1",
     "kvmha-description",
     "kvmha-disks",
-    "kvmha-drbd-primary",
     "kvmha-firmware",
     "kvmha-genids",
     "kvmha-images",

@@ -35,7 +35,7 @@ def reason(done):
     return last.partition(":")[2]
 
 
-@pytest.mark.parametrize("agent", ["VirtualDomain", "FloatingIP", "DRBD", "DRBDPrimary"])
+@pytest.mark.parametrize("agent", ["VirtualDomain", "FloatingIP", "DRBD"])
 class TestEveryAgent:
     """What holds for each of them."""
 

@@ -56,12 +56,13 @@ def find_restarts(release, path, folder):
     argv = (sys.executable, "-m", "kvmha", "cluster", "render", str(path), "--out", str(folder))
     Host().run("env", f"--chdir={release}", *argv, timeout=120)
     live = cib.parse((folder / "cib.xml").read_text())
-    wanted = cib.parse(render.render_cib(primary_role.with_live_form(cluster_yaml.read(Host(), str(path)), live)))
+    wanted = cib.parse(render.render_cib(cluster_yaml.read(Host(), str(path))))
     changes = difference.compare(wanted, live, ("all",), is_same_parameter=is_same_parameter).to_do()
     return [
         (each.item.id, each.act, change)
         for each in changes
-        if each.item.kind == RESOURCE
+        # Those are converted before the upgrade.
+        if each.item.kind == RESOURCE and each.item.id not in primary_role.list_retired(live)
         for change in (each.fields if each.act == difference.CHANGE else (None,))
         if change is None or change.field in list_restarting(release, wanted.resource(each.item.id).agent)
     ]

@@ -177,23 +177,6 @@ def test_the_monitor_of_a_replica_loads_nothing_heavy(checkout, tmp_path):
     assert {path: path.read_text() for path in before} == before, "and nothing is written"
 
 
-def test_the_monitor_of_the_right_to_write_loads_nothing_heavy(checkout, tmp_path):
-    program = tmp_path / "drbdsetup"
-    program.write_text(f"#!/bin/sh\necho run >> {tmp_path}/ran\ncat <<'END'\n{EVENTS}END\n")
-    program.chmod(0o755)
-    setup = (
-        f"sys.path.append({str(checkout)!r})\n"
-        "import kvmha.host, kvmha.tools.drbd\n"
-        f"kvmha.host.PATH = ({str(tmp_path)!r}, *kvmha.host.PATH)\n"
-        f"kvmha.tools.drbd.LOADED = {str(program)!r}\n"
-    )
-    code, modules = modules_of(checkout / "agents" / "DRBDPrimary", {"drbd_resource": "r0"}, setup)
-    assert code == 0
-    assert not modules & HEAVY
-    assert "os" not in modules
-    assert (tmp_path / "ran").read_text() == "run\n", "one command"
-
-
 def test_the_assertion_can_fail(checkout, tmp_path, guest):
     (tmp_path / "test").write_text(f"source=/etc/web1.xml\nname=web1\nuuid={UUID}\n")
     setup = (

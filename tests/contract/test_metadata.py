@@ -10,12 +10,11 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.resources.drbd import DRBD
-from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.resources.floating_ip import FloatingIP
 from kvmha.resources.virtual_domain import VirtualDomain
 from tests.contract.namespaces import PYTHON
 
-AGENTS = {"VirtualDomain": VirtualDomain, "FloatingIP": FloatingIP, "DRBD": DRBD, "DRBDPrimary": DRBDPrimary}
+AGENTS = {"VirtualDomain": VirtualDomain, "FloatingIP": FloatingIP, "DRBD": DRBD}
 
 # The schemas are not ours to ship. They come with the packages of Debian: on this machine, or in an image of the lab.
 IMAGES = sorted(Path("/var/cache/kvmha/lab").glob("*/root"))

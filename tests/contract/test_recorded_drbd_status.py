@@ -13,6 +13,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.cli.main import main
+from kvmha.cluster.description import primary_role
 from kvmha.policy import survivor
 from kvmha.policy.protection import BAD, REDUCED, WELL
 from kvmha.policy.scheduler_plan import PlannedChange
@@ -91,7 +92,7 @@ def test_every_recorded_pair_is_told_as_text_and_as_json(ask, name):
     assert max(len(line) for line in text.splitlines()) <= 80
     _, text = ask(name, "--json")
     assert {node["name"] for node in json.loads(text)["nodes"]} == {"n1", "n2"}
-    assert json.loads(text)["unread"] == []
+    assert json.loads(text)["unread"] == [f"primary-web1: {primary_role.RETIRED}"]
 
 
 @pytest.mark.parametrize(

@@ -561,8 +561,8 @@ migration-gives-way-only-if-blocked:
 score-rises-after-migration:
   harm: a guest is restarted because its failed disk returns while it migrates away
   file: resources/drbd/promotion_score.py
-  text: 'if any(delays) and is_in_cluster:'
-  instead: 'if delays[0] and is_in_cluster:'
+  text: 'if _delays_rise(agent, resource, state, score) and is_in_cluster:'
+  instead: 'if False:'
   tests:
     - unit/resources/drbd/test_promotion_score.py::test_and_for_the_end_of_all_migrations_of_its_node
 
@@ -2788,7 +2788,7 @@ monitor-alone-is-no-stop:
 stop-after-migration-hidden:
   harm: a guest that has arrived is restarted if its source is lost in the stop there
   file: features/migration/pacemaker_move.py
-  text: 'move_constraint.hide_pending_stops(root, guest.name, guest.primary_roles)'
+  text: 'move_constraint.hide_pending_stops(root, guest.name)'
   instead: 'pass'
   tests:
     - sim/test_stale_history.py::test_a_guest_that_has_arrived_outlives_the_loss_of_its_source_in_the_stop
@@ -2873,6 +2873,14 @@ tie-outlasts-definition:
   instead: 'return set()'
   tests:
     - sim/test_drbd_ties.py::test_a_tie_stays_until_qemu_has_let_go
+
+former-drbd-primary-refused:
+  harm: a command takes a guest behind a DRBDPrimary for one without DRBD disks, or apply removes that resource
+  file: cluster/description/primary_role.py
+  text: 'if retired := list_retired(live):'
+  instead: 'if retired := []:'
+  tests:
+    - sim/test_former_drbd_primary.py::test_its_configuration_is_named_and_refused_until_it_is_converted_by_hand
 
 restore-leaves-origins-drbd:
   harm: a restored guest promotes the DRBD disks of its origin, which then cannot start on another node

@@ -74,7 +74,6 @@ SLOW_STORIES = {
     "lab/drbd/test_commands.py::test_verify_finds": "drbd verify, drbd mend",
     "lab/drbd/test_losses.py::test_a_loss_that_is_accepted": "drbd promote",
     "lab/drbd/test_pools.py::test_two_guests_are_made": "pool repair",
-    "lab/drbd/test_upgraded_pair.py::test_a_pair_is_upgraded": "drbd convert",
     "lab/test_site.py::test_a_switch_and_the_way_back": "site status, site switch, site back, site watch",
     "backups/test_files.py::test_files_come_out": "backup files",
 }

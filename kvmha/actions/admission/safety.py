@@ -5,13 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role
-from kvmha.cluster.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy.program_version import parse_version
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate, pacemaker_ipc
+from kvmha.tools.pacemaker import crm_mon, crm_resource, crm_simulate, pacemaker_ipc
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
@@ -99,16 +98,12 @@ def find_refused_options(host: Host, guests: Iterable[Guest], before: Cib, after
 def find_disturbed(host: Host, name: str, before: str, after: str) -> tuple[str, ...]:
     """Return what the cluster would stop, move or restart because of a change of the guest ``name``.
 
-    That guest itself may be migrated: a changed size or preference means that, and it runs on. The Primary roles of
-    its disks go along, and go first to where it starts.
+    That guest itself may be migrated: a changed size or preference means that, and it runs on.
     """
-    ties = (each for each in cib.parse(after).colocations if (each.resource, each.score) == (name, "INFINITY"))
-    own = {name, *(each.with_resource for each in ties if each.with_resource.startswith(drbd_primary_id("")))}
     disturbed = [
         change
         for change in crm_simulate.simulate(host, after).disruptions()
-        if change.action not in ("start", "promote")
-        and not (change.action == "migrate" and change.subject.partition(":")[0] in own)
+        if change.action not in ("start", "promote") and not (change.action == "migrate" and change.subject == name)
     ]
     anyway = crm_simulate.simulate(host, before).disruptions() if disturbed else ()
     expected = {(change.action, change.subject) for change in anyway}

@@ -19,7 +19,7 @@ NO_START = "could not start again"
 
 
 def list_required(live: Cib, name: str) -> tuple[str, ...]:
-    """Return the resources that a guest must run with, such as the Primary roles of its disks."""
+    """Return the resources that a guest must run with, such as the clones of its disks."""
     own = (colocation for colocation in live.colocations if colocation.resource == name)
     return tuple(colocation.with_resource for colocation in own if (parse_score(colocation.score) or 0) >= INFINITY)
 

@@ -22,7 +22,7 @@ from kvmha.actions.command_frame.frame import SAME_COMMAND, operate
 from kvmha.actions.guest_config import old_configurations
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.actions.guest_config.old_configurations import History
-from kvmha.cluster.description import description_text
+from kvmha.cluster.description import description_text, primary_role
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import ObjectionsError, UserError
@@ -120,6 +120,7 @@ class GuestStore:
         ``objections`` are those that the command has found itself; ``future_files`` are those that it would make.
         The agent, the nodes and the room are not asked again for a guest that ``is_admitted``.
         """
+        primary_role.refuse_retired(self.live.records)
         root = self.live.copy_tree()
         unstored = planned.apply(root)
         if unstored and planned.previous is not None:

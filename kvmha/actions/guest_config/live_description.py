@@ -94,10 +94,9 @@ def describe(host: Host, live: Cib) -> ClusterDescription:
     described = empty.replace(
         nodes=tuple(_node(node.name, address) for node in live.nodes if node.kind != "remote"),
         migration=migration,
-        drbd=tuple(describe_resource(host, name) for name in primary_role.list_disks(live).values()),
+        drbd=tuple(describe_resource(host, name) for name in primary_role.list_held(live).values()),
         guests=tuple(list_guests(live)),
     )
-    described = primary_role.with_live_form(described, live)
     return pool_resources.with_pool_disks(described, pool_disks.read(live).values())
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.cluster.description import stored_description
-from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, PRIMARY_AGENT
+from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.remedy import advise
@@ -59,7 +59,7 @@ def _list_contents(document: Document) -> dict[str, object]:
         if resource.agent in GUEST_AGENTS:
             stored = definitions.get(resource.params.get("domain", ""))
             contents[f"guest {resource.id}"] = (resource.params, resource.meta, stored and stored.xml)
-        elif resource.agent not in (*DRBD_AGENTS, PRIMARY_AGENT):
+        elif resource.agent not in DRBD_AGENTS:
             contents[f"resource {resource.id}"] = (resource.params, resource.meta)
     for disk in pool_disks.read(records).values():
         contents[f"disk {disk.name} in {disk.pool}"] = (disk.id, disk.size)

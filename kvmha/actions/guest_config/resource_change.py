@@ -84,7 +84,7 @@ def follow_start_orders(root: Element, before: Cib, name: str) -> None:
 
 def _list_ties(description: ClusterDescription, name: str) -> set[str]:
     guests = (guest for guest in description.guests if guest.name == name)
-    return {constraint.id for guest in guests for constraint in disk_constraints(guest, description)}
+    return {constraint.id for guest in guests for constraint in disk_constraints(guest)}
 
 
 def _start_before_devices(root: Element, name: str) -> None:

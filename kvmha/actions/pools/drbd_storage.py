@@ -17,7 +17,7 @@ from kvmha.actions.pools.drbd_node import DrbdNode, owner_tag
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description import node_files, pool_resources, render
 from kvmha.cluster.description.pool_resources import data_volume
-from kvmha.cluster.description.resource_ids import drbd_device_id, drbd_primary_id
+from kvmha.cluster.description.resource_ids import drbd_device_id
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
@@ -214,8 +214,8 @@ class DrbdStorage(PoolStorage):
         names = {name.partition("/")[2] for node in nodes for name in self.parts[node].volumes}
         names.update(*(self.parts[node].survey.resources for node in (*nodes, *self.pool.diskless)))
         ids = (resource.name.partition(":")[0] for resource in self.status.resources)
-        prefixes = (drbd_device_id(""), drbd_primary_id(""))
-        names.update(each.removeprefix(prefix) for each in ids for prefix in prefixes if each.startswith(prefix))
+        prefix = drbd_device_id("")
+        names.update(each.removeprefix(prefix) for each in ids if each.startswith(prefix))
         return names | {resource.name for resource in self.described.drbd}
 
     def locate(self, disk: PoolDisk, others: Collection[PoolDisk], live: Cib) -> PoolDisk:
@@ -258,7 +258,7 @@ class DrbdStorage(PoolStorage):
         return render.Templates(described).render(file.template, **file.words)
 
     def make(self, disk: PoolDisk, node: str) -> None:
-        """Make the replicas, and have the cluster run them; a DRBDPrimary on that node."""
+        """Make the replicas, and have the cluster run them, so that a node can use the disk."""
         if node not in (*disk.nodes, *disk.diskless):
             raise UserError(about(disk.name, f"no replica on {node} (replicas: {', '.join(disk.nodes)})"))
         document = cib.query_document(self.host)
@@ -286,9 +286,8 @@ class DrbdStorage(PoolStorage):
         drbd_resources.start_on(self.host, self.describe(disk), node, disk.guest, ban)
 
     def bring(self, disk: PoolDisk, node: str) -> None:
-        """Make a node the Primary, unless it is or a command can hold the disk there."""
-        is_held = self.status.resource(drbd_primary_id(disk.name)) is None
-        if not drbd_resources.is_usable(self.status, disk.name, node, is_held=is_held):
+        """Have a node run a current replica, so that a command can hold the disk there."""
+        if not drbd_resources.is_usable(self.status, disk.name, node):
             self.make(disk, node)
 
     def _make_replicas(self, disk: PoolDisk) -> None:
@@ -430,7 +429,7 @@ class DrbdStorage(PoolStorage):
         return [each.current for generations in before for each in generations]
 
     def settle(self, root: Element, disk: PoolDisk) -> None:
-        """Let the Primary role follow its guest."""
+        """Remove what has kept the disk up for its guest while it was made."""
         drbd_resources.release(root, disk.name)
 
     def grow(self, disk: PoolDisk, size: int, *, is_open: bool) -> None:

@@ -10,7 +10,7 @@ from kvmha.actions.pools import disk_users, drbd_resources, new_replica, replica
 from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.pool_resources import data_volume
-from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_primary_id
+from kvmha.cluster.description.resource_ids import drbd_clone_id
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
@@ -314,7 +314,7 @@ class _PoolRepair:
             replica = part.query_replica(disk)
             if replica is None:
                 # Its probe may have answered "not installed", which no cleanup forgets.
-                for resource in filter(pools.live.resource, (drbd_clone_id(disk.name), drbd_primary_id(disk.name))):
-                    crm_resource.refresh(pools.host, resource, node=node, timeout=drbd_resources.TIMEOUT_S)
+                if clone := pools.live.resource(drbd_clone_id(disk.name)):
+                    crm_resource.refresh(pools.host, clone.id, node=node, timeout=drbd_resources.TIMEOUT_S)
             elif node in disk.nodes and replica.volumes[0].disk == DISKLESS and disk.name not in unmade:
                 part.bring_up(disk)

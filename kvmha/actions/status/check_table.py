@@ -86,6 +86,7 @@ STAYS_DOWN = frozenset(
         "start-timeout",
         "lock-timeout",
         "storage-untied",
+        "drbd-convert",
         "drbd-handlers",
         "drbd-no-clone",
         "drbd-promoted-max",

@@ -28,7 +28,6 @@ def add(subparsers: Any) -> None:
     _add_mend(verbs)
     _add_heal(verbs)
     _add_promote(verbs)
-    _add_convert(verbs)
 
 
 def _add_status(verbs: Any) -> None:
@@ -145,18 +144,6 @@ def _add_promote(verbs: Any) -> None:
     verb.set_defaults(handler=_run_promote)
 
 
-def _add_convert(verbs: Any) -> None:
-    verb = verbs.add_parser(
-        "convert",
-        help="have the guests hold their disks, in place of DRBDPrimary resources",
-        description="Convert the whole cluster in one step, while its guests run: each guest then promotes its own "
-        "disks, and a failed migration restarts nothing. All nodes must be online and upgraded. There is no way back. "
-        "Exit code 0: converted; 1: unfinished; 2: refused.",
-    )
-    add_change_options(verb)
-    verb.set_defaults(handler=_run_convert)
-
-
 def _run_status(args: argparse.Namespace, host: Host) -> int:
     from kvmha.cli.drbd.status import run
 
@@ -189,12 +176,6 @@ def _run_heal(args: argparse.Namespace, host: Host) -> int:
 
 def _run_promote(args: argparse.Namespace, host: Host) -> int:
     from kvmha.cli.drbd.promote import run
-
-    return run(args, host)
-
-
-def _run_convert(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.convert import run
 
     return run(args, host)
 

@@ -1,14 +1,14 @@
-"""Rules about guests that hold their DRBD disks, and about those that could."""
+"""Rules about guests that hold their DRBD disks."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.cluster.description import primary_role
-from kvmha.cluster.facts.records import DESCRIPTION, GUEST_AGENT
-from kvmha.remedy import advise, advise_step
+from kvmha.cluster.facts.records import GUEST_AGENT
+from kvmha.remedy import advise
 from kvmha.tools.libvirt import hook
 from kvmha.tools.pacemaker.cib import Expression, is_true
 
@@ -23,13 +23,12 @@ AREA = "drbd"
 
 
 def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
-    roles = primary_role.list_primaries(facts.cib) if facts.cib is not None and facts.source != DESCRIPTION else ()
-    for role in roles:
+    for name in primary_role.list_retired(facts.cib) if facts.cib is not None else ():
         yield Problem(
-            subject=role,
-            message="the Primary role moves before its guest, so a migration that fails restarts the guest",
-            chain=primary_role.PRIMARY_AGENT,
-            by_hand=(advise_step("kvmha drbd convert", condition="once all nodes are upgraded; the guests run on"),),
+            subject=name,
+            message=primary_role.RETIRED,
+            chain="no node can start or stop it, so its guest cannot start",
+            by_hand=(primary_role.CONVERSION,),
         )
 
 
@@ -55,7 +54,7 @@ def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
     live = facts.cib
     if live is None:
         return
-    ties = primary_role.list_ties(live) if primary_role.find(live) == primary_role.GUEST else {}
+    ties = primary_role.list_ties(live)
     in_sets = {name for each in live.colocations for one in each.sets for name in one.resources}
     for guest in facts.resources((GUEST_AGENT,)):
         named = primary_role.list_named(guest)
@@ -119,11 +118,11 @@ RULES = (
     ),
     Rule(
         id="drbd-convert",
-        severity=NOTE,
+        severity=ERROR,
         area=AREA,
         needs=(CIB,),
         find=_check_drbd_convert,
-        looks_at="DRBDPrimary resources as cluster.yaml made them.",
-        why="A guest that holds its own disks runs on after a failed migration.",
+        looks_at="Resources of the former agent DRBDPrimary.",
+        why="Their guests cannot start.",
     ),
 )

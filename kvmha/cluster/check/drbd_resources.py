@@ -15,7 +15,7 @@ from kvmha.cluster.check.remedies import APPLY, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts.guest_stacks import GuestStacks
-from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENT, PRIMARY_AGENT
+from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENT
 from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
@@ -63,13 +63,12 @@ def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_drbd_notify(facts: Facts) -> Iterator[RuleResult]:
-    with_role = {each.params.get("drbd_resource") for each in facts.resources((PRIMARY_AGENT,))}
     for resource in facts.resources(DRBD_AGENTS):
         clone = _find_clone(facts, resource)
         if clone is None or is_true(clone.meta.get("notify", resource.meta.get("notify", "false"))):
             continue
         is_own = resource.agent == primary_role.REPLICA_AGENT
-        if not is_own or clone.is_promotable or resource.params.get("drbd_resource") in with_role:
+        if not is_own or clone.is_promotable:
             yield Problem(
                 subject=clone.id,
                 message="no notifications: the agent learns late that a peer has gone",
@@ -108,7 +107,7 @@ def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
     ring = facts.ring
     if ring is None:
         return
-    for resource in facts.resources((*DRBD_AGENTS, PRIMARY_AGENT, GUEST_AGENT)):
+    for resource in facts.resources((*DRBD_AGENTS, GUEST_AGENT)):
         operation = "promote" if resource.agent in DRBD_AGENTS else "start"
         is_guest = resource.agent == GUEST_AGENT
         names = primary_role.list_named(resource) if is_guest else [resource.params.get("drbd_resource", "")]

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import SETUP
 from kvmha.cluster.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
-from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.package_names import APT, REINSTALL
 from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
@@ -167,7 +167,7 @@ def _check_two_libvirts(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_configuration_refused(facts: Facts) -> Iterator[RuleResult]:
-    is_used = {"drbd": bool(facts.resources((*DRBD_AGENTS, PRIMARY_AGENT))), "sbd_header": facts.uses_sbd}
+    is_used = {"drbd": bool(facts.resources(DRBD_AGENTS)), "sbd_header": facts.uses_sbd}
     for node, unknown in nodes_with(facts, "node"):
         if unknown:
             yield unknown

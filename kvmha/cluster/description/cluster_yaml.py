@@ -6,7 +6,6 @@ have unique names.
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import functools
 import re
@@ -14,17 +13,14 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from kvmha.cluster.description import guest_sizes, misleading_values, pool_resources, primary_role, validation
+from kvmha.cluster.description import guest_sizes, misleading_values, pool_resources, validation
 from kvmha.cluster.description.fields import CLUSTER, ClusterDescription
 from kvmha.cluster.description.resource_ids import fence_device_id
 from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
 from kvmha.cluster.description.yaml_reader import MOST_VALUES, Mistake, Reader, TooManyValues, build_record
 from kvmha.errors import UserError
-from kvmha.host import CommandError
 from kvmha.record import Record
 from kvmha.remedy import about
-from kvmha.tools.corosync import corosync_conf
-from kvmha.tools.pacemaker import cib, cib_names
 from kvmha.tools.pacemaker.cib import escaping, pool_disks
 
 if TYPE_CHECKING:
@@ -112,11 +108,8 @@ def read_complete(host: Host, path: str) -> ClusterDescription:
 def parse_complete(
     host: Host, text: str, path: str, *, needs_secrets: bool = True, is_applied: bool = False
 ) -> ClusterDescription:
-    """Parse the text of a file, with the sizes that the guests' definitions say. Raises DescriptionError.
-
-    Without ``replication.primary`` it has the form of this node's cluster, unless that is new or another one.
-    """
-    described = parse(
+    """Parse the text of a file, with the sizes that the guests' definitions say. Raises DescriptionError."""
+    return parse(
         text,
         path,
         keeps_all=_keeps_all(host, text),
@@ -125,23 +118,6 @@ def parse_complete(
         find_definition=guest_sizes.DefinitionFinder(host, path),
         find_disks=functools.partial(pool_disks.query, host),
     )
-    live = _read_own_cib(host) if described.uses_drbd and described.replication.primary is None else None
-    if live is None or live.properties.get("cluster-name", described.cluster) != described.cluster:
-        return described
-    is_new = primary_role.is_new(live) and primary_role.find(live) is None
-    return described if is_new else primary_role.with_live_form(described, live)
-
-
-def _read_own_cib(host: Host) -> cib.Cib | None:
-    """Return the configuration of this node's cluster, also of one that is stopped; None if there is none."""
-    if not host.exists(corosync_conf.PATH):
-        return None
-    with contextlib.suppress(CommandError):
-        return cib.query_document(host).records
-    try:
-        return cib.parse(host.read(cib_names.CIB_FILE))
-    except (OSError, UserError):
-        return None
 
 
 def _keeps_all(host: Host, text: str) -> bool:

@@ -21,8 +21,3 @@ def drbd_device_id(name: str) -> str:
 def drbd_clone_id(name: str) -> str:
     """Return the id of the clone that is its device on all nodes, as pcs calls it."""
     return f"{drbd_device_id(name)}-clone"
-
-
-def drbd_primary_id(name: str) -> str:
-    """Return the id of the resource that is its Primary role."""
-    return f"primary-{name}"

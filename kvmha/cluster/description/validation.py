@@ -15,7 +15,6 @@ from kvmha.cluster.description.resource_ids import (
     BOOTH_IDS,
     drbd_clone_id,
     drbd_device_id,
-    drbd_primary_id,
     fence_device_id,
 )
 from kvmha.policy.formats import format_count, format_list
@@ -261,7 +260,7 @@ def _generated_ids(values: Values) -> Iterator[tuple[str, str]]:
     if values.get("booth"):
         yield from ((name, "a resource of booth") for name in BOOTH_IDS)
     for name in _names(values, "drbd"):
-        for resource_id in (drbd_device_id(name), drbd_clone_id(name), drbd_primary_id(name)):
+        for resource_id in (drbd_device_id(name), drbd_clone_id(name)):
             yield resource_id, f"a resource of the DRBD resource {name}"
 
 

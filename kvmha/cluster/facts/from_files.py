@@ -10,7 +10,6 @@ from kvmha.cluster.facts.records import (
     DRBD_AGENTS,
     FILES,
     GUEST_AGENTS,
-    PRIMARY_AGENT,
     Facts,
     GuestFacts,
     Sbd,
@@ -216,7 +215,7 @@ def _utilization_memory(resource: Resource) -> int | None:
 
 def _list_handed_over(facts: Facts) -> set[str]:
     """Return the DRBD resources whose Primary role migrates with a guest; in a promotable clone it does not."""
-    resources = facts.resources((*DRBD_AGENTS, PRIMARY_AGENT))
+    resources = facts.resources(DRBD_AGENTS)
     return {each.id for each in resources if not facts.ties.find_outermost(each.id).is_promotable}
 
 

@@ -36,7 +36,6 @@ GUEST_AGENTS = (GUEST_AGENT, "ocf:heartbeat:VirtualDomain")
 ADDRESS_AGENTS = ("ocf:kvmha:FloatingIP", "ocf:heartbeat:IPaddr2")
 DRBD_AGENTS = ("ocf:kvmha:DRBD", "ocf:linbit:drbd", "ocf:heartbeat:drbd")
 REMOTE_AGENT = "ocf:pacemaker:remote"
-PRIMARY_AGENT = "ocf:kvmha:DRBDPrimary"
 
 DESCRIPTION = "cluster.yaml"
 FILES = "files"

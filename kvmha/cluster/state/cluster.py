@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING
 
+from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts import add_description, facts_from_files
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.from_files import ring_facts
@@ -33,6 +34,7 @@ from kvmha.policy import cluster_snapshot, server_rooms
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.policy.node_facts import NodeFacts
+from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
@@ -192,6 +194,7 @@ def build_snapshot(
     pairings = reading.pairings()
     dc = root.get("dc-uuid", "")
     quorum_word = root.get("have-quorum")
+    retired = (about(name, primary_role.RETIRED) for name in primary_role.list_retired(cib))
     return ClusterSnapshot(
         source=source,
         at=at,
@@ -222,7 +225,7 @@ def build_snapshot(
         quorum=None if facts.ring is None else quorum_settings(facts.ring, {node.id: node.name for node in cib.nodes}),
         fence_paths=fence_trials.fence_paths(facts),
         fence_trials=fence_trials.recorded_trials(facts),
-        unread=(*(f"{element.place}: unknown element, ignored" for element in cib.unknown), *reading.unread),
+        unread=(*(f"{element.place}: unknown element, ignored" for element in cib.unknown), *reading.unread, *retired),
     )
 
 

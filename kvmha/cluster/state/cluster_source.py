@@ -7,7 +7,7 @@ import functools
 import re
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.description import backup_settings, pool_resources, primary_role, stored_description
+from kvmha.cluster.description import backup_settings, pool_resources, stored_description
 from kvmha.cluster.description import cluster_yaml as description
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import start_times
@@ -257,13 +257,12 @@ def read_node_description(host: Host, root: Element) -> tuple[ClusterDescription
         return None, (
             f"{DESCRIPTION}: describes the cluster {wanted.cluster}, but this cluster is {name}; the file is ignored",
         )
-    return _with_live_disks(wanted, cib_reader.read_records(root)) if wanted.pools or wanted.drbd else (wanted, ())
+    return _with_live_disks(wanted, cib_reader.read_records(root)) if wanted.pools else (wanted, ())
 
 
 def _with_live_disks(
     described: ClusterDescription, live: cib_reader.Cib
 ) -> tuple[ClusterDescription | None, tuple[str, ...]]:
-    described = primary_role.with_live_form(described, live) if described.uses_drbd else described
     try:
         return pool_resources.with_pool_disks(described, pool_disks.read(live).values()), ()
     except UserError as error:

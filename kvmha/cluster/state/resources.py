@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, cast
 
 from kvmha import PROMOTION_SCORE_PREFIX
-from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENT, GUEST_AGENTS, PRIMARY_AGENT
+from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENT, GUEST_AGENTS
 from kvmha.cluster.state import durations
 from kvmha.cluster.state.dependencies import Dependencies, max_instances
 from kvmha.policy import cluster_snapshot
@@ -172,7 +172,6 @@ def resource_kind(agent: str) -> ResourceKind:
         cluster_snapshot.GUEST: GUEST_AGENTS,
         cluster_snapshot.ADDRESS: ADDRESS_AGENTS,
         cluster_snapshot.REPLICA: DRBD_AGENTS,
-        cluster_snapshot.PRIMARY: (PRIMARY_AGENT,),
     }
     return next((kind for kind, agents in kinds.items() if agent in agents), cluster_snapshot.OTHER)
 
@@ -205,7 +204,7 @@ def _drbd_disks(facts: Facts, cib: Cib) -> dict[str, tuple[str, ...]]:
     drbd_names = {}
     for resource in cib.primitives():
         full = cib.effective(resource)
-        if full.agent in (*DRBD_AGENTS, PRIMARY_AGENT) and full.params.get("drbd_resource"):
+        if full.agent in DRBD_AGENTS and full.params.get("drbd_resource"):
             drbd_names[resource.id] = full.params["drbd_resource"]
     if not drbd_names:
         return {}

@@ -24,7 +24,7 @@ from kvmha.cluster.description import cluster_yaml, pool_resources
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
 from kvmha.errors import ObjectionsError, UserError
-from kvmha.features.apply import apply_plan, apply_steps, conversion, drbd_ties, host_files, lost_guests
+from kvmha.features.apply import apply_plan, apply_steps, drbd_ties, host_files, lost_guests
 from kvmha.features.apply.described_definitions import read_definitions
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
@@ -153,8 +153,6 @@ def find_refusal(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: Ap
     reason = reason or ("" if options.is_overridden else _find_lost_guests(host, wanted, plan))
     reason = reason or ("" if options.overrides_check else _find_other_drbd(host, wanted))
     try:
-        if plan.converts:
-            conversion.convert(host, wanted.description, options.progress, is_dry_run=True)
         with _claim_guests(host, plan, is_dry_run=True):
             reason = _admit(host, wanted, plan, options, reason)
         if not reason and wanted.definitions and plan.is_there:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role, render
 from kvmha.errors import UserError
-from kvmha.features.apply import conversion, corosync_items, drbd_ties, start_orders
+from kvmha.features.apply import corosync_items, drbd_ties, start_orders
 from kvmha.features.apply.parameter_meaning import is_same_parameter
 from kvmha.features.apply.stored_settings import find_differences
 from kvmha.host import CommandError
@@ -98,17 +98,10 @@ class ApplyPlan(Record):
     """The CIB as it would be, before the cluster reacts to it."""
     settings: tuple[Difference, ...] = ()
     """How the settings differ that are in no part of the cluster's configuration but the description."""
-    roles: Difference | None = None
-    """The conversion that comes first, or the ties between the roles of guests that are not described."""
-
-    @property
-    def converts(self) -> bool:
-        """Whether the cluster is converted first, as by kvmha drbd convert; the comparison is with the result."""
-        return self.roles == drbd_ties.CONVERSION
 
     def to_do(self) -> tuple[Difference, ...]:
         """Return all that applying would change."""
-        return tuple(filter(None, (self.roles, *self.comparison.to_do(), *self.settings)))
+        return (*self.comparison.to_do(), *self.settings)
 
 
 def render_wanted(description: ClusterDescription) -> WantedCluster:
@@ -174,10 +167,7 @@ def make_plan(
     refuse_foreign(host, wanted)
     text = read_live_cib(host)
     before = cib.load(text or EMPTY_CIB)
-    converts = text is not None and drbd_ties.needs_conversion(wanted.description, before.records)
-    roles = drbd_ties.CONVERSION if converts else drbd_ties.find_untied_roles(wanted.description, before.records)
-    if converts:
-        before = before.edited(lambda root: conversion.edit(root, wanted.description))
+    primary_role.refuse_retired(before.records)
     live = before.records
     comparison = compare(host, wanted, live, overwrite)
     settings = find_differences(wanted.description, live)
@@ -198,7 +188,6 @@ def make_plan(
         before=text,
         result=result,
         settings=settings,
-        roles=roles,
     )
 
 
@@ -256,10 +245,6 @@ def _find_disturbed(host: Host, before: str, result: str) -> tuple[PlannedChange
         if resource.is_fence_device
     }
     expected = {(change.action, change.subject) for change in crm_simulate.simulate(host, before).disruptions()}
-    # A role that joins the others of its guest, or that the guest takes over, interrupts nothing.
-    roles = primary_role.list_primaries(cib.parse(before))
-    held = primary_role.list_held(cib.parse(result)).values()
-    expected |= {("stop" if disk in held else "migrate", role) for role, disk in roles.items()}
     return tuple(
         change
         for change in crm_simulate.simulate(host, result).disruptions()
@@ -296,7 +281,7 @@ def apply_differences(
     merge.merge_differences(root, wanted.beside_other_guests(live, comparison).copy_tree(), in_cib)
     kept_stopped.cancel_removal(root, (item.id for item in comparison.wanted))
     definition_changes.write(root, wanted.definitions, chosen, applied_digests.read(live))
-    drbd_ties.write(root, wanted.description, live, wanted.still_open)
+    drbd_ties.write(root, wanted.description, wanted.still_open)
     digests = differences.digests_after(comparison, live, {difference.item.id for difference in chosen})
     if digests != applied_digests.read(live):
         applied_digests.write(root, digests)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import cluster_yaml, stored_description
 from kvmha.cluster.description.configuration.fence_devices import SBD_DEVICE
-from kvmha.features.apply import apply_plan, conversion, corosync_items, fence_trial, new_cluster
+from kvmha.features.apply import apply_plan, corosync_items, fence_trial, new_cluster
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
@@ -68,8 +68,6 @@ class ApplyRun:
             new_cluster.set_up_cluster(self._host, self._wanted, self._report_progress)
             self._refuse_restarts()
         offline = self._require_quorum()
-        if plan.converts:
-            conversion.convert(self._host, self._wanted.description, self._report_progress)
         manual_steps = self._change_corosync(offline)
         self._change_fencing(_fencing_differences, self._list_devices())
         self._run_step("apply the guests, the addresses, and all other changes", _other_differences)
@@ -127,9 +125,6 @@ class ApplyRun:
         """Raise ApplyError for restarts hidden while this node's cluster was stopped: guests of other nodes."""
         plan = apply_plan.make_plan(self._host, self._wanted, self._overwrite, self._predict_stranded)
         reason = why_refused(plan, allows_restart=self._allows_restart)
-        reason = reason or (
-            "its DRBDPrimary resources have yet to be converted (run this again)" if plan.converts else ""
-        )
         if reason:
             raise ApplyError("the cluster was started, nothing else was changed: " + reason)
 

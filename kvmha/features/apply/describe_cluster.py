@@ -14,7 +14,7 @@ import yaml
 from kvmha.cluster.description import cluster_yaml, description_text, stored_description
 from kvmha.cluster.description.configuration import settings
 from kvmha.cluster.description.fields import CLUSTER
-from kvmha.cluster.description.resource_ids import drbd_device_id, drbd_primary_id
+from kvmha.cluster.description.resource_ids import drbd_device_id
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.cluster_source import read_text_file
 from kvmha.errors import UserError, cannot_write
@@ -117,7 +117,7 @@ def _try_values(
         for mistake in error.mistakes:
             if place := RESOURCE_PLACE.match(mistake.place):
                 name = values[place[1]][int(place[2])]["name"]
-                obstacles[drbd_primary_id(name) if place[1] == "drbd" else name] = mistake.message
+                obstacles[drbd_device_id(name) if place[1] == "drbd" else name] = mistake.message
         errors = tuple(f"{mistake.place}: {mistake.message}" for mistake in error.mistakes)
         return FirstDescription(text=text, errors=errors), obstacles
     plan = apply_description.plan_wanted(host, wanted, ())
@@ -130,13 +130,12 @@ def _try_values(
         additions=tuple(difference.item.title for difference in plan.to_do()),
         errors=(*apply_description.list_check_errors(wanted), *filter(None, (refusal,))),
     )
-    primaries = {drbd_device_id(disk["name"]): drbd_primary_id(disk["name"]) for disk in values["drbd"]}
     changed = {difference.item.id for difference in plan.to_do()}
     disturbed = {change.subject.partition(":")[0]: change for change in plan.disturbed}
     # What only follows another resource stays, if that one explains it.
     culprits = [name for name in disturbed if name in changed] or list(disturbed)
     reasons = {name: f"apply would {disturbed[name].action} it: {disturbed[name].reason}" for name in culprits}
-    return described, {primaries.get(name, name): reason for name, reason in reasons.items()}
+    return described, reasons
 
 
 def _describe_settings(live: cib.Cib, described: ClusterDescription | None) -> Values:

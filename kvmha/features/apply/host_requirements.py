@@ -6,7 +6,6 @@ import functools
 from typing import TYPE_CHECKING
 
 from kvmha import package_names
-from kvmha.cluster.description.configuration.resources import guests_hold_disks
 from kvmha.cluster.description.configuration.settings import msgwait_s
 from kvmha.features.apply import new_thin_pools
 from kvmha.features.apply.apply_steps import ApplyError
@@ -49,9 +48,7 @@ def list_programs(description: ClusterDescription, node: str) -> dict[str, str]:
         programs["corosync-qdevice"] = "corosync-qdevice"
     if _has_drbd(description, node):
         programs["drbdadm"] = "drbd-utils"
-        if guests_hold_disks(description):
-            # An earlier release lacks it, and its agent would start a guest without its disks.
-            programs[hook.PATH] = "kvmha-agents"
+        programs[hook.PATH] = "kvmha-agents"
     if any(_has_replicas(pool, node) for pool in description.pools):
         programs.update(lvs="lvm2", thin_check="thin-provisioning-tools")
     if any(pool.rbd for pool in description.pools):

@@ -22,7 +22,6 @@ TABLES = {
         ("VirtualDomain", VIRTUAL_DOMAIN),
         ("FloatingIP", FLOATING_IP),
         ("DRBD", DRBD),
-        ("DRBDPrimary", DRBD),
     )
 }
 

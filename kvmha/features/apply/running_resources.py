@@ -13,7 +13,7 @@ from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.configuration.settings import APART, PREFERENCE, PREFERENCE_OF_AVOIDED, PRIORITY
 from kvmha.cluster.description.fields.resources import ALERT, DRBD, FLOATING_IP, GUEST, MIGRATION, REPLICATION
 from kvmha.cluster.description.live_fields import list_colocated, list_scored_nodes, read_fields
-from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id, drbd_primary_id
+from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
 from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.features.apply.running_nodes import as_number, as_options, without_defaults
 from kvmha.host import CommandError
@@ -178,7 +178,7 @@ def _describe_drbd(
     host: Host, live: Cib, nodes: Sequence[Values], left_out: Collection[str]
 ) -> tuple[Values, list[Values]]:
     """Return the field replication, and the DRBD resources that are as cluster.yaml makes them."""
-    names = (name for name in primary_role.list_disks(live).values() if drbd_primary_id(name) not in left_out)
+    names = (name for name in primary_role.list_held(live).values() if drbd_device_id(name) not in left_out)
     devices = {name: live.resource(drbd_device_id(name)) for name in names}
     if not devices:
         return {}, []

@@ -142,7 +142,7 @@ class _Creation:
         _refuse_unusable_node(host, new)
         described = store.described or live_description.describe(host, store.live.records)
         described = live_description.with_live_guests(described, store.live.records)
-        disk = new_disk.find_disk(host, new, described, store.status, store.live.text, is_overwritten=is_overwritten)
+        disk = new_disk.find_disk(host, new, described, store.live.text, is_overwritten=is_overwritten)
         machine = _make_fitting_machine(store, new, disk.source, disk.path, disk.image_format, is_file=disk.is_file)
         planned = self._plan_addition(machine)
         objections = guest_processor.list_kvm_objections(store, new.name, machine)

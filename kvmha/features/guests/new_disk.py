@@ -9,12 +9,9 @@ from typing import TYPE_CHECKING
 from kvmha.actions.admission import conflicts
 from kvmha.actions.images import catalog, formats
 from kvmha.actions.pools import held_disks
-from kvmha.cluster.description.configuration.resources import guests_hold_disks
 from kvmha.cluster.description.guest_sizes import drbd_resource
-from kvmha.cluster.description.resource_ids import drbd_primary_id
-from kvmha.errors import UserError, advise_again, cannot_read, no_such
+from kvmha.errors import UserError, cannot_read, no_such
 from kvmha.host import CommandError
-from kvmha.nodes import own_name
 from kvmha.policy.units import GIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise
@@ -31,7 +28,6 @@ if TYPE_CHECKING:
     from kvmha.features.guests.new_guest import NewGuest
     from kvmha.host import Host
     from kvmha.storage.copier import OnProgress
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 HEAD_BYTES = 1 << 20
 """How much of a device is zero if nothing is on it: file systems, LVM and partition tables begin in there."""
@@ -58,15 +54,7 @@ class NewDisk(Record):
     """Its DRBD resource, if it is one."""
 
 
-def find_disk(
-    host: Host,
-    new: NewGuest,
-    described: ClusterDescription,
-    status: ClusterStatus,
-    cib: str,
-    *,
-    is_overwritten: bool,
-) -> NewDisk:
+def find_disk(host: Host, new: NewGuest, described: ClusterDescription, cib: str, *, is_overwritten: bool) -> NewDisk:
     """Return the disk that a new guest is given, held until the frame ends. Raises UserError if it cannot have it."""
     resources = [(each.minor, each.name) for each in described.drbd]
     path = new.disk
@@ -78,10 +66,7 @@ def find_disk(
     if not path.startswith("/"):
         raise UserError(about(new.name, f"disk: not an absolute path: {path}"))
     replicated = drbd_resource(path, resources) or ""
-    is_held = bool(replicated) and guests_hold_disks(described)
     if replicated:
-        if not is_held:
-            _refuse_other_primary(host, new.name, replicated, status)
         owners = [guest.name for guest in described.guests if replicated in guest.disks and guest.name != new.name]
         if owners:
             problem = f"DRBD resource {replicated} is a disk of {owners[0]}"
@@ -91,7 +76,7 @@ def find_disk(
     image = read_image(host, new)
     needed = image.size if image else 0
     closed_size = 0
-    if is_held:
+    if replicated:
         held_disks.keep(host, [replicated])
         closed_size = held_disks.query_closed(host, [path]).get(path, 0)
     if closed_size:
@@ -147,19 +132,6 @@ def _check_disk(host: Host, new: NewGuest, path: str, needed: int, is_overwritte
         is_there=True,
         launcher=launcher,
     )
-
-
-def _refuse_other_primary(host: Host, name: str, resource: str, status: ClusterStatus) -> None:
-    primary = status.resource(drbd_primary_id(resource))
-    nodes = primary.nodes if primary is not None else ()
-    if own_name(host, nodes) not in nodes:
-        remedy = (
-            advise_again(f"run the command there: ssh {nodes[0]}", node=nodes[0])
-            if nodes
-            else "see " + advise("kvmha drbd status")
-        )
-        where = f"on {nodes[0]}, not on {own_name(host)}" if nodes else "on no node"
-        raise UserError(about(name, f"disk: DRBD resource {resource} is Primary {where}"), remedy)
 
 
 def _refuse_size(new: NewGuest, path: str) -> None:

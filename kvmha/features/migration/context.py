@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 GUEST_AGENT = "ocf:kvmha:VirtualDomain"
-PRIMARY_AGENT = "ocf:kvmha:DRBDPrimary"
 CONTAINER_AGENTS = ("ocf:heartbeat:podman", "ocf:heartbeat:docker")
 
 QUERY_TIMEOUT_S = 30.0
@@ -91,22 +90,8 @@ class GuestResource:
         return bool(self.param("drbd_resources"))
 
     @property
-    def has_primary_role(self) -> bool:
-        """Tell whether the right to write its disk is a resource of its own, which moves before the guest."""
-        return bool(self.primary_roles)
-
-    @property
-    def primary_roles(self) -> tuple[str, ...]:
-        """The resources that are the Primary roles of its disks."""
-        agents = {
-            primitive.id: self._context.cib.effective(primitive).agent for primitive in self._context.cib.primitives()
-        }
-        required = (pair.with_resource for pair in self._context.cib.colocations if pair.resource == self.name)
-        return tuple(name for name in required if agents.get(name) == PRIMARY_AGENT)
-
-    @property
     def required_resources(self) -> tuple[str, ...]:
-        """The resources that it must run with, such as the Primary role of its disk."""
+        """The resources that it must run with, such as the clone of its disk."""
         colocations = [
             each for each in self._context.cib.colocations if each.resource == self.name and not each.is_on_any_node
         ]

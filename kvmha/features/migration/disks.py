@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, decision_journal
 from kvmha.actions.pools import replica_doubts
-from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.state.missing_needs import SshView, find_missing, list_needs
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandTimeout
@@ -240,7 +240,7 @@ def _drbd_resources(context: MigrationContext, guest: str) -> Iterator[str]:
     colocated = {pair.with_resource for pair in context.cib.colocations if pair.resource == guest}
     for resource in context.cib.primitives():
         effective = context.cib.effective(resource)
-        if effective.agent in (*DRBD_AGENTS, PRIMARY_AGENT) and {resource.id, resource.parent} & colocated:
+        if effective.agent in DRBD_AGENTS and {resource.id, resource.parent} & colocated:
             yield effective.params.get("drbd_resource", "")
 
 

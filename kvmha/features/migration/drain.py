@@ -17,7 +17,7 @@ from kvmha.cluster.state import update_record
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.errors import UserError, advise_again
 from kvmha.features.migration import disks, placement_check
-from kvmha.features.migration.context import PRIMARY_AGENT, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight
@@ -110,12 +110,10 @@ def claim_node(
 
 
 def _list_users(context: MigrationContext, node: str) -> list[str]:
-    """Return the guests that run on a node, and the stopped ones whose disks are Primary there, or may become so."""
-    here = {each.name for each in context.status.resources if node in each.nodes and each.agent == PRIMARY_AGENT}
-    users = {pair.resource for pair in context.cib.colocations if pair.with_resource in here}
+    """Return the guests that run on a node, and the stopped ones whose disks a command may promote there."""
     running = {each.name for each in context.status.resources if each.nodes}
     stopped = (each for each in context.cib.primitives() if each.id not in running)
-    users |= {each.id for each in stopped if primary_role.list_named(context.cib.effective(each))}
+    users = {each.id for each in stopped if primary_role.list_named(context.cib.effective(each))}
     return sorted(users | {guest.name for guest in context.guests_on(node)})
 
 
@@ -395,8 +393,6 @@ class Drain:
 
     def _start_next(self) -> tuple[PacemakerMove, ...]:
         """Clean up after what is over, start what may start, and return what is under way."""
-        if self._is_any_half_moved():
-            return tuple(self._running)
         for move in [move for move in self._running if move.is_over]:
             self._running.remove(move)
             self._with_constraint.append(move)
@@ -404,7 +400,7 @@ class Drain:
             if not move.has_left:
                 clean_up(move, self.reporter)
                 self._with_constraint.remove(move)
-        while self.waiting and len(self._running) < self.at_once and not self._is_any_half_moved():
+        while self.waiting and len(self._running) < self.at_once:
             if self.waiting[0].is_cold and self._running:
                 # Nobody supervises a migration during the wait for a shutdown.
                 break
@@ -439,10 +435,6 @@ class Drain:
         except NotShutDownError:
             self._has_given_up = True
             raise
-
-    def _is_any_half_moved(self) -> bool:
-        """Tell whether a guest would be restarted if the cluster's configuration changed now."""
-        return any(move.is_half_moved for move in self._running)
 
     def _put_into_standby(self) -> None:
         self.is_in_standby = True

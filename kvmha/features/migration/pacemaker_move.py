@@ -83,21 +83,20 @@ class Result(Record):
 def add_move_constraint(
     root: Element, context: MigrationContext, guest: GuestResource, target: str, *, is_cold: bool
 ) -> None:
-    """Add the move constraint, and the settings of the guest that go with it, to a CIB."""
+    """Add the move constraint, and the settings of the guest that go with it, to a CIB.
+
+    With on-fail=block the guest keeps running if a live move fails, instead of being stopped on both nodes.
+    """
     timeout_s = _timeout_s(context, guest, is_cold=is_cold)
     settings = move_constraint.MigrationSettings(
         allow_migrate="false" if is_cold else guest.resource.meta.get("allow-migrate", ""),
-        on_fail="block" if guest.blocked_on or _keeps_running_on_failure(guest, is_cold=is_cold) else guest.on_fail,
+        on_fail="block" if guest.blocked_on or not is_cold else guest.on_fail,
     )
     expires_at = int(context.host.wall_clock() + timeout_s)
     leaves = guest.source if guest.is_pinned else ""
     move_constraint.add(root, guest.name, target, until=expires_at, settings=settings, source=leaves)
     if not is_cold:
-        move_constraint.hide_pending_stops(root, guest.name, guest.primary_roles)
-
-
-def _keeps_running_on_failure(guest: GuestResource, *, is_cold: bool) -> bool:
-    return not is_cold and (guest.on_fail == "block" or not guest.has_primary_role)
+        move_constraint.hide_pending_stops(root, guest.name)
 
 
 def _timeout_s(context: MigrationContext, guest: GuestResource, *, is_cold: bool) -> float:
@@ -181,24 +180,6 @@ class PacemakerMove:
                 disk_records.add_node(root, key, self.target)
 
     @property
-    def keeps_running_on_failure(self) -> bool:
-        """Tell whether the guest keeps running if its move fails, instead of being stopped on both nodes.
-
-        That is on-fail=block, for as long as the move lasts. Not so where a resource below the guest moves with it, the
-        Primary role of its disk: it would be half over, and wait for the guest.
-        """
-        return _keeps_running_on_failure(self.guest, is_cold=self.is_cold)
-
-    @property
-    def is_half_moved(self) -> bool:
-        """Tell whether the Primary role of the guest's disk may have moved, and the guest itself not begun to.
-
-        Whatever changes in the cluster just then has Pacemaker plan again and restart the guest (seen with 2.1.5 and
-        3.0.0).
-        """
-        return self.state == MOVING and not self.is_cold and self.progress is None and self.guest.has_primary_role
-
-    @property
     def timeout_s(self) -> float:
         """Seconds after which the move counts as late."""
         return _timeout_s(self.context, self.guest, is_cold=self.is_cold)
@@ -270,11 +251,11 @@ class PacemakerMove:
             return self._is_back_on_source and self._set_final_state(RESTARTED)
         if failures and self.source in nodes and self._is_running(self._source_libvirt):
             # A cluster that does not leave it alone stops it in a moment, and starts it again.
-            if self.keeps_running_on_failure and self._is_libvirt_idle() and not self._awaits_restart():
+            if not self.is_cold and self._is_libvirt_idle() and not self._awaits_restart():
                 return self._set_final_state(STAYED)
-        elif failures and self.keeps_running_on_failure and (not nodes or self._has_ended_while_blocked(root)):
+        elif failures and not self.is_cold and (not nodes or self._has_ended_while_blocked(root)):
             return self._set_final_state(NOWHERE)
-        elif (self.is_cold or not failures) and self._was_never_started(nodes):
+        elif (self.is_cold or not failures) and self._was_never_started():
             self.reason = self.reason or f"{ABORTED} before it began"
             return self._set_final_state(STAYED)
         elif not failures and nodes == (self.source,) and self._has_lost_target():
@@ -284,7 +265,7 @@ class PacemakerMove:
 
     def _has_lost_target(self) -> bool:
         """Tell whether the target is fenced or shut down, and nothing of the guest has set out for it."""
-        if self.is_cold or self.guest.has_primary_role or self.progress is not None:
+        if self.is_cold or self.progress is not None:
             return False
         target = self.context.status.node(self.target)
         if target is None or target.is_online or target.is_unclean or target.is_pending:
@@ -312,18 +293,13 @@ class PacemakerMove:
         source = self.context.status.node(self.source)
         if self.is_cold or source is None or not source.is_online:
             return False
-        names = (self.guest.name, *self.guest.primary_roles)
-        return any(stale_history.is_stop_due(root, name, self.source) for name in names)
+        return stale_history.is_stop_due(root, self.guest.name, self.source)
 
-    def _was_never_started(self, nodes: tuple[str, ...]) -> bool:
+    def _was_never_started(self) -> bool:
         """Tell whether an aborted move never started; a guest that was shut down for it runs again then."""
         if self._aborted_at is None or self.host.now() - self._aborted_at <= NEVER_STARTED_S:
             return False
-        if self.is_cold:
-            return self._is_running(self._source_libvirt)
-        # Once a Primary role has set out, the cluster restarts a guest that does not follow it.
-        roles = (self.context.status.resource(name) for name in self.guest.primary_roles)
-        return all(role and role.nodes == nodes == (self.source,) and not role.pending for role in roles)
+        return not self.is_cold or self._is_running(self._source_libvirt)
 
     def check_timeout(self) -> bool:
         """End the move if it takes longer than the cluster may; return whether it is over."""

@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
+from kvmha.cluster.description import primary_role
 from kvmha.cluster.state import node_bridges, node_report
 from kvmha.cluster.state.missing_needs import ObjectsView, find_missing
 from kvmha.errors import UserError
@@ -105,7 +106,8 @@ def record_preflight(
 
 
 def gather_preflight(context: MigrationContext, guest: GuestResource, target: str) -> PreflightContext:
-    """Return all that the decision on a migration is made from."""
+    """Return all that the decision on a migration is made from. Raises UserError."""
+    primary_role.refuse_retired(context.cib)
     source = guest.nodes[0] if len(guest.nodes) == 1 else ""
     xml, state = guest.read_definition()
     local_files = disks.disks_on_local_file_systems(context, xml) if source == context.here else {}
@@ -168,7 +170,7 @@ def _gather_guest(context: MigrationContext, guest: GuestResource, source: str, 
         memory_mib=_parse_memory(xml).ordinary_kib / 1024 + sum(huge_pages_mib.values()) or None,
         huge_pages_mib=huge_pages_mib,
         devices=domain_devices.parse(xml) if xml else (),
-        keeps_running=guest.on_fail == "block" or not guest.has_primary_role,
+        keeps_running=True,
         transport=guest.param("migration_transport"),
         limit_s=max(guest.timeout_s - migration_parameters.RESERVE_S, 1.0),
         has_unlisted_ht=bool(xml) and has_unlisted_ht(xml),

@@ -119,9 +119,7 @@ def abort_moves(context: MigrationContext, moves: Sequence[PacemakerMove], repor
     for move in moves:
         reporter.warning(_abort_message(move))
         move.abort()
-    timeout_s = max(
-        (ABORT_TIMEOUT_S if move.keeps_running_on_failure else move.timeout_s for move in moves), default=0.0
-    )
+    timeout_s = max((move.timeout_s if move.is_cold else ABORT_TIMEOUT_S for move in moves), default=0.0)
     if all(move.is_over for move in moves):
         return
     # Right after the order the cluster knows nothing new.
@@ -146,8 +144,6 @@ def _abort_message(move: PacemakerMove) -> str:
         return f"{name}: too late to abort: its disks are on {move.target}, and it starts there"
     if move.is_cold:
         return f"{name}: aborting the migration, starts on {move.source} again unless {move.target} is starting it"
-    if not move.keeps_running_on_failure:
-        return f"{name}: aborting the migration; the cluster restarts it if the Primary role of its disk has moved"
     return f"{name}: aborting the migration, stays on {move.source}"
 
 

@@ -13,7 +13,7 @@ import math
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.facts.records import DRBD_AGENTS, PRIMARY_AGENT
+from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.features.power.joining_nodes import JoiningNodes
@@ -286,9 +286,8 @@ class NodeShutdown:
         if live is None or not self._is_whole:
             return
         agents = {resource.id: live.effective(resource).agent for resource in live.primitives()}
-        roles = {name: "" for name, agent in agents.items() if agent == PRIMARY_AGENT}
-        roles.update({top.id: PROMOTED[0] for top in live.resources if top.is_promotable and _has_drbd(live, top)})
-        names = [name for name, agent in agents.items() if agent in (PRIMARY_AGENT, *DRBD_AGENTS)]
+        roles = {top.id: PROMOTED[0] for top in live.resources if top.is_promotable and _has_drbd(live, top)}
+        names = [name for name, agent in agents.items() if agent in DRBD_AGENTS]
         self._stop(roles, names, calls_agents=True)
         if any(live.effective(resource).params.get("drbd_resources") for resource in live.primitives()):
             self._release_disks()

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source, predict_departure
 from kvmha.errors import UserError
-from kvmha.features.migration.context import GUEST_AGENT, PRIMARY_AGENT, MigrationContext
+from kvmha.features.migration.context import GUEST_AGENT, MigrationContext
 from kvmha.features.reconcile import blocked_monitors, causes
 from kvmha.features.reconcile.dead_moves import is_claimed
 from kvmha.features.reconcile.paused_sources import is_paused_for_migration
@@ -86,11 +86,8 @@ def _shut_down(context: MigrationContext, say: Callable[[str], None]) -> None:
         for name, source in sources.items():
             BlockedGuest(context.host, context.document, name, source).lift_block(root)
 
-    # The node's other guests may migrate for longer than it has. Only one behind a DRBDPrimary minds a change then.
-    if not any(each.agent == PRIMARY_AGENT for each in context.cib.primitives()):
-        cib.apply_edit(context.host, lift)
-    elif not apply_when_quiet(context.host, lift):
-        return
+    # This cannot wait for quiet: the node's other guests may migrate for longer than it has.
+    cib.apply_edit(context.host, lift)
     for name, source in sources.items():
         say(f"{name}: cannot migrate, and {source} is shutting down: the cluster shuts it down and starts it elsewhere")
 

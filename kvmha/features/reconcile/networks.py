@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 
 from kvmha import alert, decision_journal
 from kvmha.actions.command_frame.frame import operate
-from kvmha.cluster.facts.records import PRIMARY_AGENT
 from kvmha.cluster.state import node_bridges
 from kvmha.errors import UserError
 from kvmha.features.migration import balance
@@ -65,8 +64,6 @@ def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str
     reasons.update({cut_networks.name_ports(guest): error for guest, error in detached.items() if error})
     text = cut_networks.renew_report(before, reasons, now=host.wall_clock())
     if text != before:
-        if facts.resources((PRIMARY_AGENT,)) and not is_quiet(host):
-            return False
         Attribute.named(cut_networks.ATTRIBUTE).write(host, text, timeout=TIMEOUT_S)
         say("; ".join(reasons.values()) or "all networks of the guests have a working uplink on this node again")
     is_ranked = apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))

@@ -203,7 +203,7 @@ DRBD_CONNECT_S = 60.0
 """Attaching a disk and meeting the peer, whose bitmaps are compared."""
 
 DRBD_FLOORS = {"start": 120, "stop": 100, "promote": 90, "demote": 90, "notify": 60, "monitor": 20}
-"""What ocf:kvmha:DRBD advertises; ocf:kvmha:DRBDPrimary wants no more for its promotions and demotions."""
+"""What ocf:kvmha:DRBD advertises."""
 
 FENCE_HANDLER_S = 60.0
 """How long a promotion may wait for the word that the peer is fenced: its fencing, and the constraint in the CIB."""

@@ -9,7 +9,7 @@ A replica is in one of three states, which the monitor reports:
 
 A replica that runs with a shortfall, such as a lost peer, is 190, or 191 if it is promoted. One that is promoted and
 cannot serve I/O is 9. In a *plain clone* Pacemaker knows no roles and gets 0, 190 or 1: there a guest or a command
-promotes the replica (held_role), or a DRBDPrimary does (primary).
+promotes the replica (held_role).
 
 Besides, the monitor finishes what other processes have left. Each of them leaves a *mark*, a file with the resource's
 name: for a held role, for two primaries, for a constraint of the fence-peer handler, and for a split brain.
@@ -43,9 +43,9 @@ class DRBD(Agent):
     shortdesc = "Manages a replica of a DRBD resource"
     longdesc = """
     Brings a DRBD resource up on each of its nodes, and promotes it where the cluster wants it written. It serves as a
-    promotable clone, and as a plain one whose Primary role follows a guest: by the parameter drbd_resources of
-    ocf:kvmha:VirtualDomain, or by ocf:kvmha:DRBDPrimary. The clone's meta attribute notify should be true,
-    unless guests hold the role: after a fencing, their starts would wait for the notifications of all replicas.
+    promotable clone, and as a plain one whose Primary role follows a guest, by the parameter drbd_resources of
+    ocf:kvmha:VirtualDomain. Set the meta attribute notify to true only for a promotable clone: after a fencing, the
+    starts of guests would wait for the notifications of all replicas.
 
     It records the state of its peers' data on the node's own disk, and promotes no replica while a peer may hold newer
     data. Only DRBD itself can prevent the loss of what a cut-off node writes before it is fenced: configure fencing
@@ -173,9 +173,7 @@ class DRBD(Agent):
             from kvmha.resources.drbd import fencing_queue, fencing_wait
 
             fencing_wait.note(self.host)
-            # Without that mark a plain clone leaves it to its DRBDPrimary.
-            has_role = is_held or not self.env.is_plain_clone
-            if has_role and not self.env.is_probe and not fencing_queue.is_served(self.host, resource):
+            if not self.env.is_probe and not fencing_queue.is_served(self.host, resource):
                 from kvmha.resources.drbd import held_role, late_resume
 
                 held_role.step_down(self, late_resume.resume_io(self, state.replica))

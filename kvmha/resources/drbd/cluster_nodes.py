@@ -148,12 +148,10 @@ def _fenced_at(status: ClusterStatus, name: str) -> float:
 
 
 def _promoted_nodes(agent: Agent, resource: str, status: ClusterStatus, held: Mapping[str, str] | None) -> set[str]:
-    """Return where the resource is promoted: by a promotable clone, a DRBDPrimary, a guest or a command."""
+    """Return where the resource is promoted: by a promotable clone, a guest or a command."""
     instance = agent.env.instance.partition(":")[0]
 
     def is_ours(candidate: ResourceStatus) -> bool:
-        if candidate.agent.endswith(":DRBDPrimary"):
-            return candidate.name in (instance, f"primary-{resource}")
         return candidate.name.partition(":")[0] == instance and candidate.role in PROMOTED_ROLES
 
     nodes = {node for candidate in status.resources if is_ours(candidate) for node in candidate.nodes}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from kvmha.host import CommandError
 from kvmha.policy import peer_fencing, promotion
-from kvmha.policy.dual_primary_rules import SOURCE, TARGET
 from kvmha.policy.peer_data import find_node_view, is_same_node
 from kvmha.policy.replica import PRIMARY
 from kvmha.resources.drbd import (
@@ -12,7 +11,6 @@ from kvmha.resources.drbd import (
     dual_primary,
     held_mark,
     migrating_guest,
-    openers,
     peer_data_store,
     replica_state,
 )
@@ -39,9 +37,6 @@ PATIENCE = {"here": 0.375, "sent": 0.55, "unknown": 0.55, "absent": 0.75}
 
 The node with the guest comes first, also if DRBD has noticed the loss there one ping-int later.
 """
-
-GUESTLESS_DELAY = 15.0
-"""Seconds for which the node without the guest lets the other one fence first, if a resource has the Primary role."""
 
 
 def query_limit(call: HandlerCall, limit: float = QUERY_LIMIT) -> float:
@@ -94,14 +89,13 @@ class Case:
         self.exclusion = constraints.between(self.own_node, self.peer_node)
         self.guest: migrating_guest.Place = "unknown"
         self._peer = peer
-        self._side = dual_primary.migration_side(call.host, self.resource)
         self.is_held = self.holder is not None and self.holder.is_held
         self._account, self._why_unread = peer_data_store.try_to_read(call.host, self.resource)
         self._held_roles: dict[str, str] = {}
-        self.node = self._gather_peer(status, constraints) if status else None
+        self.node = self._gather_peer(status) if status else None
         self.step = self._decide(is_quorate=status is not None and status.is_quorate)
 
-    def _gather_peer(self, status: ClusterStatus, constraints: Constraints) -> NodeView | None:
+    def _gather_peer(self, status: ClusterStatus) -> NodeView | None:
         is_online = any(node.name == self.peer_node and node.is_online for node in status.nodes)
         if is_online and self._may_peer_hold_role():
             try:
@@ -109,16 +103,12 @@ class Case:
             except CommandError:
                 return None
         nodes = cluster_nodes.nodes_in_status(self.call, self.resource, status, self._held_roles)
-        node = find_node_view(self._peer, nodes)
-        if node and node.word == replica_state.STEPPED_DOWN and self._side == SOURCE and not self.is_held:
-            # The cluster has its DRBDPrimary there until the guest has stopped here, which needs its I/O.
-            return node.replace(is_promoted=False)
-        return node.replace(is_promoted=True) if node and self.peer_node in constraints.leaving else node
+        return find_node_view(self._peer, nodes)
 
     def _may_peer_hold_role(self) -> bool:
         """Tell whether a guest or a command may have promoted the peer, which takes a question for each replica."""
         if self.replica is None or not self.replica.is_promoted:
-            return self.holder is None or not self.holder.role
+            return self.holder is None or self.is_held
         # Beside this one only a migration can have done so.
         was_promoted = bool(self._why_unread) or any(peer.role == PRIMARY for peer in self._account.peers)
         return self.is_held and (was_promoted or dual_primary.is_marked(self.call.host, self.resource))
@@ -129,8 +119,12 @@ class Case:
         has_rival = is_excluded or (self.node is not None and self.node.is_promoted)
         may_shoot = False
         if replica is not None and replica.is_promoted and has_rival:
-            self.guest = self._locate_guest(replica, is_excluded=is_excluded)
-            may_shoot = self.call.host.now() - self.request.started_at >= self._compute_patience(replica)
+            patience_s = 0.0
+            # Only a holder of the role steps down.
+            if self.is_held:
+                self.guest = migrating_guest.locate(self.call.host, replica)
+                patience_s = (self.request.deadline - self.request.started_at) * PATIENCE.get(self.guest, 1.0)
+            may_shoot = self.call.host.now() - self.request.started_at >= patience_s
         peers = replica.peers if replica else ()
         return peer_fencing.decide_peer_fencing(
             replica,
@@ -142,26 +136,5 @@ class Case:
             was_promoted=self.request.is_promoted,
             is_connected=any(peer.agrees and is_same_node(peer.name, self._peer) for peer in peers),
             guest=self.guest,
-            is_peer_source=not self.is_held or self._held_roles.get(self.peer_node) == held_mark.MIGRATING,
+            is_peer_source=self._held_roles.get(self.peer_node) == held_mark.MIGRATING,
         )
-
-    def _locate_guest(self, replica: Replica, *, is_excluded: bool) -> migrating_guest.Place:
-        """Return where the guest is, as far as this node may act on that.
-
-        Behind a DRBDPrimary only the target steps down, and only for a source that has excluded it, and so lives.
-        After a source's death the cluster would start the guest on the demoted replica.
-        """
-        if not self.is_held and not self._side:
-            return "unknown"
-        place = migrating_guest.locate(self.call.host, replica)
-        keeps_guest = self._side == SOURCE and place == "here"
-        gives_way = self._side == TARGET and place == "absent" and is_excluded
-        return place if self.is_held or keeps_guest or gives_way else "unknown"
-
-    def _compute_patience(self, replica: Replica) -> float:
-        """Return the seconds after which a peer that is promoted too is fenced."""
-        if self.is_held or self.guest == "here":
-            return (self.request.deadline - self.request.started_at) * PATIENCE.get(self.guest, 1.0)
-        # Only the cluster demotes the other node, and not while the guest's migration runs.
-        has_left = self._side == SOURCE and not openers.describe_openers(self.call, replica)
-        return GUESTLESS_DELAY if has_left or self._side == TARGET else 0.0

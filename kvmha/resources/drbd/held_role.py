@@ -1,4 +1,4 @@
-"""The Primary role of a replica that has no DRBDPrimary: a guest or a command holds it while it uses the device.
+"""The Primary role of a replica in a plain clone: a guest or a command holds it while it uses the device.
 
 Such a replica has a *mark* (held_mark): a file here, and a node attribute that tells the other nodes. Its states are:
 
@@ -9,8 +9,6 @@ Such a replica has a *mark* (held_mark): a file here, and a node attribute that 
 While the source is migrating, the target goes from free to held by ``promote_as_target``. The node that ends up without
 the guest is released: the source after a success, the target after a failure. Then the source is held again
 (``take_back``). A node that has lost its peer, and whose guest is on that peer, is released by ``step_down``.
-
-The promotion, the demotion and the time with two primaries are those of DRBDPrimary, with all its guards.
 
 Invariant: a replica is never promoted here without its mark, and the mark goes only after the demotion. A marked
 replica is in use while its device is open, or while a process has its lock; whoever finds it unused demotes it. The
@@ -24,7 +22,7 @@ import contextlib
 
 from kvmha.host import CommandError
 from kvmha.ocf import codes
-from kvmha.ocf.agent import OcfError
+from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.dual_primary_rules import SOURCE, TARGET, has_promoted_peer
 from kvmha.policy.peer_data import is_left_behind
@@ -36,13 +34,11 @@ from kvmha.resources.drbd import (
     migrating_guest,
     openers,
     peer_data_store,
-    peer_notice,
     promote,
     replica_state,
 )
 from kvmha.resources.drbd.held_mark import lock_path as lock_path
 from kvmha.resources.drbd.params import PARAMS
-from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.tools.linux import run_space
 
 TYPE_CHECKING = False
@@ -50,7 +46,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from kvmha.host import Host
-    from kvmha.ocf.agent import Agent
     from kvmha.ocf.report import Report
     from kvmha.policy.replica import Replica
 
@@ -76,7 +71,7 @@ POLL = 0.2
 def hold(host: Host, resource: str) -> Iterator[None]:
     """Have a replica promoted here for a command, and demote it afterwards unless a guest has opened it.
 
-    One that something else has promoted, such as a DRBDPrimary, is left to that.
+    One that something else has promoted, such as a promotable clone, is left to that.
     Raises OcfError, CommandError, OSError.
     """
     role = HeldRole(host, resource)
@@ -95,13 +90,16 @@ def step_down(agent: Agent, resources: list[str]) -> None:
     """Demote suspended replicas for a lost peer that has their guests. A failure is logged."""
     for resource in resources:
         if timeout := min(STEP_DOWN_LIMIT, agent.time_left(1.0)):
-            HeldRole(agent.host, resource, timeout=timeout).step_down()
+            HeldRole(agent.host, resource, timeout=timeout).release(wait=0.0)
 
 
-class HeldRole(DRBDPrimary):
+class HeldRole(Agent):
     """One action on the Primary role, with the parameters of the replica's clone. Methods raise as those of agents."""
 
+    name = replica_state.HOLDER
+    shortdesc = longdesc = ""
     params = tuple(param for param in PARAMS if param.name in ("drbd_resource", *replica_state.SETTINGS))
+    actions = ()
 
     def __init__(self, host: Host, resource: str, env: OcfEnv | None = None, *, timeout: float = LIMIT) -> None:
         """``env`` is that of the guest's action."""
@@ -111,8 +109,17 @@ class HeldRole(DRBDPrimary):
 
     @property
     def report(self) -> Report:
-        """The log of this action, under a name that a cluster without DRBDPrimary has."""
+        """The log of this action, under the name of the replica's agent."""
         return super().report.replace(agent="DRBD")
+
+    @property
+    def resource(self) -> str:
+        """DRBD's name of the resource."""
+        return replica_state.resource_name(self)
+
+    def read_replica(self) -> Replica | None:
+        """Return this node's replica, None if the resource is down. Raises CommandError if neither is known."""
+        return replica_state.read_replica(self, self.resource)
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
@@ -169,7 +176,7 @@ class HeldRole(DRBDPrimary):
     def allow_target(self) -> None:
         """Allow two primaries on the source, and let the target promote; within ``migrating``."""
         self._wait_for_single_opener()
-        self.migrate_to()
+        dual_primary.open_for_target(self, self.env.migrate_target)
         with self.locked():
             held_mark.write(self.host, self.resource)
             held_mark.publish(self, self.resource, held_mark.MIGRATING)
@@ -197,6 +204,16 @@ class HeldRole(DRBDPrimary):
         # First: if the two lose each other from now on, the source has to know that this node may write.
         held_mark.publish(self, self.resource)
         self.promote_beside(source)
+
+    def promote_beside(self, node: str) -> None:
+        """Allow two primaries, and promote the replica beside the source of a migration."""
+        source = dual_primary.open_for_source(self, node)
+        try:
+            # A monitor that started a moment earlier, on either node, may revoke what was allowed just now.
+            promote.promote_replica(self, beside=source, allow=lambda: dual_primary.open_for_source(self, node))
+        except OcfError:
+            dual_primary.close(self, now=True)
+            raise
 
     def take_back(self, wait: float) -> None:
         """Leave one primary after a migration that has failed, on whichever node the guest is; on the source."""
@@ -283,18 +300,6 @@ class HeldRole(DRBDPrimary):
                     self._release(wait)
         except (OcfError, CommandError, OSError) as error:
             self._warn(f"stays promoted: {error}")
-
-    def step_down(self) -> None:
-        """Demote a suspended replica, also one that a DRBDPrimary has promoted as a target. A failure is logged."""
-        if held_mark.is_marked(self.host, self.resource):
-            self.release(wait=0.0)
-        elif dual_primary.migration_side(self.host, self.resource) == TARGET:
-            try:
-                demote.demote_replica(self, reserve=max(self.time_left() - CLOSE_LIMIT, 0.0))
-                if state := replica_state.gather_state(self, self.resource):
-                    peer_notice.update_notice(self, self.resource, state)
-            except (OcfError, CommandError, OSError) as error:
-                self._warn(f"stays promoted: {error}")
 
     def _awaits_guest(self) -> bool:
         return dual_primary.awaits_guest(self.host, self.resource) and not self._is_migration_over()

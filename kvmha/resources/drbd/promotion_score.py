@@ -6,7 +6,6 @@ import posix
 
 from kvmha import DUAL_PRIMARY_MARKS, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
-from kvmha.ocf import state_file
 from kvmha.policy import promotion
 from kvmha.policy.promotion import PromotionScore, PromotionScores
 from kvmha.resources.drbd import replica_state
@@ -23,9 +22,6 @@ LIMIT = 5.0
 REVIEW_INTERVAL = 600.0
 """Seconds after which an unchanged score is compared with the cluster's: its attribute daemon may have been restarted
 alone, and lost it."""
-
-FALL_DELAY = 1.5
-"""Monitor intervals that pass before the score of a promoted replica falls because its disk has failed."""
 
 RISE_DELAY_S = 20.0
 """Seconds beyond a monitor interval for a migration from a failed disk to begin, or for the cluster to complete it."""
@@ -78,8 +74,7 @@ def update_score(agent: Agent, resource: str, state: ReplicaState, *, is_forced:
     now = agent.host.now()
     # Attributes are lost when Pacemaker stops, and so is the executor that starts the agent.
     is_in_cluster = not is_forced and stored_values.get("scored_by") == str(posix.getppid())
-    delays = _delays_fall(agent, resource, state, score), _delays_rise(agent, resource, state, score)
-    if any(delays) and is_in_cluster:
+    if _delays_rise(agent, resource, state, score) and is_in_cluster:
         return score
     is_known = is_in_cluster and stored_values.get("score") == value
     if is_known and 0 <= now - float(stored_values.get("scored_at") or 0) < REVIEW_INTERVAL:
@@ -93,25 +88,6 @@ def update_score(agent: Agent, resource: str, state: ReplicaState, *, is_forced:
     finally:
         agent.host.unlock(lock)
     return score
-
-
-def _delays_fall(agent: Agent, resource: str, state: ReplicaState, score: PromotionScore) -> bool:
-    """Tell whether a score that would migrate the guest away from its failed disk has to wait; record since when.
-
-    The peers' monitors report that disk too, within one interval. Such a report makes Pacemaker plan again, and between
-    the migration of the Primary role and that of the guest it then restarts the guest.
-    """
-    written = state.words.get("score", "")
-    stored_since = state.words.get("falling", "")
-    is_lower = score.value is not None and written.isdigit() and score.value < int(written)
-    now = agent.host.now()
-    since = (stored_since or str(int(now))) if agent.env.is_plain_clone and _has_lost_disk(state) and is_lower else ""
-    if since != stored_since:
-        replica_state.update_words(agent, resource, {"falling": since})
-    # A time that could not be recorded would start again with each monitor, and the score would never fall.
-    if not since or state_file.read(agent.host, replica_state.STATE_FILE, resource).get("falling") != since:
-        return False
-    return now - float(since) < FALL_DELAY * agent.env.interval
 
 
 def _delays_rise(agent: Agent, resource: str, state: ReplicaState, score: PromotionScore) -> bool:
@@ -167,7 +143,7 @@ def score_attribute(agent: Agent, resource: str) -> Attribute:
     """Return the score's attribute: Pacemaker's own for a promotable clone, one for a location rule for a plain one."""
     from kvmha.tools.pacemaker.crm_attribute import Attribute
 
-    if agent.env.is_plain_clone or agent.name == "DRBDPrimary":
+    if agent.env.is_plain_clone or agent.name == replica_state.HOLDER:
         return Attribute.named(f"{PROMOTION_SCORE_PREFIX}{resource}")
     return Attribute.promotion(agent.env.instance)
 

@@ -52,8 +52,8 @@ UNCONFIGURED: Final = "Unconfigured"
 SETTINGS = ("drbdconf", "node_map", "stale_data_guard", "adjust_master_score")
 """The parameters that a plain clone keeps in the state file, for whoever holds the Primary role."""
 
-STEPPED_DOWN = "stepped-down"
-"""The notice of a replica that was demoted while its I/O waited for a fencing."""
+HOLDER = "holder"
+"""The name under which that one acts as an agent."""
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
@@ -89,10 +89,7 @@ def _recorded_resource(agent: Agent) -> str:
     for name in agent.host.list_names(f"{state_file.FOLDER}/{STATE_FILE}"):
         if state_file.read(agent.host, STATE_FILE, name).get("instance") == agent.env.instance:
             return name
-    # The stop of a DRBDPrimary that has left the configuration may come without parameters.
-    name = agent.env.instance.removeprefix("primary-")
-    is_known = name != agent.env.instance and agent.host.exists(state_file.path(STATE_FILE, name))
-    return name if is_known and agent.env.action == "stop" else ""
+    return ""
 
 
 def read_replica(agent: Agent, resource: str, *, statistics: bool = False) -> Replica | None:
@@ -326,9 +323,7 @@ def make_notice(state: ReplicaState) -> str:
     replica = state.replica
     # Without a current disk it has lost its data together with the peer, and writes nothing.
     has_data = any(volume.disk == UP_TO_DATE for volume in replica.volumes)
-    if has_data and (notice := peer_data.notice_for_peers(replica, state.known)):
-        return notice
-    return STEPPED_DOWN if "fencing" in replica.suspended and not replica.is_promoted else ""
+    return peer_data.notice_for_peers(replica, state.known) if has_data else ""
 
 
 def has_new_notice(state: ReplicaState) -> bool:

@@ -46,7 +46,7 @@ def _clone_errors(meta: dict[str, str]) -> list[str]:
         "clone_node_max": "a node has only one replica",
         "promoted_node_max": "a node has only one replica",
         "master_node_max": "a node has only one replica",
-        "promoted_max": "two nodes may write only during a live migration, by ocf:kvmha:DRBDPrimary",
+        "promoted_max": "two nodes may write only during a live migration of a guest that holds its disks",
     }
     reasons["master_max"] = reasons["promoted_max"]
     return [

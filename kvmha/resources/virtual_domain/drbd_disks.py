@@ -97,7 +97,7 @@ class DrbdDisks:
             raise
 
     def take_over(self) -> None:
-        """Hold the roles of a guest that runs already: they were promoted by hand, or by a DRBDPrimary."""
+        """Hold the roles of a guest that runs already: they were promoted by hand, or by DRBD 9 itself."""
         unmarked = (resource for resource in self._named if not held_mark.is_marked(self._host, resource))
         self._try(unmarked, HeldRole.take_over)
 

@@ -100,7 +100,7 @@ PARAMS = (
         shortdesc="The DRBD resources that the guest holds",
         longdesc="""Names of DRBD resources, separated by spaces, that a plain clone of ocf:kvmha:DRBD brings up. The
         start promotes them all or none, the stop demotes them, and a migration promotes the target for its time.
-        Leave out those that a DRBDPrimary or a promotable clone promotes.""",
+        Leave out those that a promotable clone promotes.""",
     ),
     Param(
         name="backingfile",

@@ -31,14 +31,17 @@ class PromotedResource(Record):
     """The resource by which the cluster promotes a DRBD resource."""
 
     name: str
-    """The id that a constraint names: a DRBDPrimary, the promotable clone, or the guest; empty if no guest has it."""
+    """The id that a constraint names: the promotable clone, or the guest; empty if no guest has it."""
     primitive: str
     """The id of the primitive, which is what the cluster reports on."""
     role: ResourceRole = ""
     """``Promoted`` for a clone: it may go on running there, unpromoted."""
     params: dict[str, str] = {}  # noqa: RUF012 (never changed: records are frozen)
-    is_held: bool = False
-    """A guest or a command holds the role; the primitive and the parameters are those of the plain clone."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a guest or a command holds the role; the primitive and the parameters are the plain clone's."""
+        return not self.role
 
 
 class Exclusion(Record):
@@ -57,10 +60,6 @@ class Constraints(Record):
     exclusions: tuple[Exclusion, ...]
     nodes: tuple[str, ...] = ()
     """The names of all nodes, which alone a constraint can be about."""
-    leaving: tuple[str, ...] = ()
-    """The nodes on which the holder still has to be stopped at the end of its move. DRBD is promoted there, while
-    crm_mon shows the holder on the target alone (seen with Pacemaker 2.1.5).
-    """
 
     def name_of(self, node: str) -> str:
         """Return the cluster's name for a node that was told with its domain and has none here, or the reverse."""
@@ -186,7 +185,7 @@ def _find_constraints(root: Element, resource: str) -> Constraints:
         if name.startswith(prefix):
             nodes = [term.get("value", "") for term in location.iter("expression") if term.get("operation") == "eq"]
             exclusions += [Exclusion(identity=name, resource=location.get("rsc", ""), node=node) for node in nodes[:1]]
-    holders = sorted(_promoted_resources(root, resource), key=lambda holder: holder.role)
+    holders = list(_promoted_resources(root, resource))
     holder = holders[0] if holders else _find_held(root, resource)
     names = {holder.name for holder in holders}
     nodes = [node.get("uname", "") for node in root.iterfind(".//nodes/node")]
@@ -196,21 +195,7 @@ def _find_constraints(root: Element, resource: str) -> Constraints:
         holder=holder,
         exclusions=tuple(each for each in exclusions if not holder or each.resource in names or each.identity in ids),
         nodes=tuple(nodes),
-        leaving=tuple(_nodes_to_stop_on(root, {holder.primitive for holder in holders})),
     )
-
-
-def _nodes_to_stop_on(root: Element, primitives: set[str]) -> Iterator[str]:
-    """Yield each node whose last order for one of these was to let it move, or a stop that has not succeeded."""
-    for state in root.iterfind("status/node_state"):
-        for entry in state.iterfind("lrm/lrm_resources/lrm_resource"):
-            last = _last_operation(entry) if entry.get("id") in primitives else None
-            if last is None:
-                continue
-            operation = last.get("operation")
-            rc = last.get("rc-code")
-            if operation == "migrate_to" or (operation == "stop" and rc != "0"):
-                yield state.get("uname", "")
 
 
 def _last_operation(history: Element) -> Element | None:
@@ -228,12 +213,7 @@ def _last_operation(history: Element) -> Element | None:
 
 
 def _promoted_resources(root: Element, resource: str) -> Iterator[PromotedResource]:
-    """Yield what promotes a DRBD resource: a DRBDPrimary, and each promotable clone of an agent that names it."""
-    for primitive in root.iter("primitive"):
-        params = _option_values(primitive, "instance_attributes")
-        if primitive.get("type") == "DRBDPrimary" and params.get("drbd_resource") == resource:
-            name = primitive.get("id", "")
-            yield PromotedResource(name=name, primitive=name, params=params)
+    """Yield each promotable clone of an agent that names a DRBD resource."""
     for clone in [*root.iter("clone"), *root.iter("master")]:
         is_promotable = clone.tag == "master" or is_true(_option_values(clone, "meta_attributes").get("promotable", ""))
         if is_promotable:
@@ -252,9 +232,7 @@ def _find_held(root: Element, resource: str) -> PromotedResource | None:
     for primitive, params in primitives:
         is_replica = (primitive.get("provider"), primitive.get("type")) == ("kvmha", "DRBD")
         if is_replica and params.get("drbd_resource") == resource:
-            return PromotedResource(
-                name=next(guests, ""), primitive=primitive.get("id", ""), params=params, is_held=True
-            )
+            return PromotedResource(name=next(guests, ""), primitive=primitive.get("id", ""), params=params)
     return None
 
 

@@ -1,6 +1,6 @@
 """Change the cluster only while nothing migrates.
 
-Each change aborts Pacemaker's transition, and a guest whose disk's Primary role has moved before it is restarted then.
+Each change aborts Pacemaker's transition, and a migrating guest is restarted if the next one places it elsewhere.
 """
 
 from __future__ import annotations

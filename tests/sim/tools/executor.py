@@ -15,7 +15,6 @@ from tests.sim.tools.fencing_levels import SILENCE_S
 AGENTS = {
     "VirtualDomain": "kvmha.resources.virtual_domain",
     "DRBD": "kvmha.resources.drbd",
-    "DRBDPrimary": "kvmha.resources.drbd.primary",
 }
 START_S = 0.1
 """Seconds from the order to the agent's start."""

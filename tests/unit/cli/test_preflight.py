@@ -263,9 +263,9 @@ def test_where_a_size_is_not_known_placement_forbids_nothing():
 
 ON_DRBD = CIB.replace(
     "</resources><constraints/>",
-    '<primitive id="primary" class="ocf" provider="kvmha" type="DRBDPrimary"><instance_attributes id="p">'
-    '<nvpair id="p-r" name="drbd_resource" value="r1"/></instance_attributes></primitive></resources>'
-    '<constraints><rsc_colocation id="c" rsc="web1" with-rsc="primary" score="INFINITY"/></constraints>',
+    '<clone id="r1-clone"><primitive id="r1" class="ocf" provider="kvmha" type="DRBD"><instance_attributes id="p">'
+    '<nvpair id="p-r" name="drbd_resource" value="r1"/></instance_attributes></primitive></clone></resources>'
+    '<constraints><rsc_colocation id="c" rsc="web1" with-rsc="r1-clone" score="INFINITY"/></constraints>',
 )
 SCORES = (
     '</resources><node_attributes><node name="n2"><attribute name="drbd-promotion-score-r1" value="{0}"/></node>'

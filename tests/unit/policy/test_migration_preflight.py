@@ -83,7 +83,7 @@ def test_where_all_is_well_it_moves_live_and_nothing_is_said():
         (changed(guest={"busy_disks": ("vda",)}), COLD, "disk-busy", "vda is being backed up, copied or committed"),
         (changed(guest={"is_movable": False}), COLD, "not-allowed", "allow-migrate"),
         (changed(guest={"mode": "cold"}), COLD, "mode-cold", "migration_mode=cold"),
-        (changed(guest={"keeps_running": False}), LIVE, "abort-restarts", "Primary role"),
+        (changed(guest={"keeps_running": False}), LIVE, "abort-restarts", "on-fail=block"),
         (changed(guest={"transport": "tcp"}), LIVE, "path-clear", "neither encrypted"),
         (changed(there={"silence": "refused"}), REFUSED, "libvirt-silent", "n2: libvirt does not answer: refused"),
         (changed(there={"has_copy": True}), REFUSED, "copy-there", "n2: already has a copy of web1"),

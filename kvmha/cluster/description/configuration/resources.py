@@ -16,7 +16,7 @@ from kvmha.cluster.description.configuration.settings import (
     STICKINESS,
     STICKINESS_NAME,
 )
-from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id, drbd_primary_id
+from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.policy.guest_state import WAIT_META
@@ -57,20 +57,9 @@ def operation(name: str, timeout: int, interval: str = "0s", **options: str) -> 
 
 
 def drbd_parts(description: ClusterDescription) -> Iterator[Part]:
-    """Yield the device of each DRBD resource, which is up on all its nodes, and then its Primary role.
-
-    The role is a resource of its own that migrates like a guest: two primaries exist only during a migration.
-    """
-    tickets = {disk: guest.ticket for guest in description.guests for disk in guest.disks if guest.ticket}
+    """Yield the device of each DRBD resource, which is up on all its nodes. Its guest promotes it."""
     for disk in description.drbd:
         yield _drbd_device_part(disk, description)
-        if not guests_hold_disks(description):
-            yield _drbd_primary_part(disk, tickets.get(disk.name), description)
-
-
-def guests_hold_disks(description: ClusterDescription) -> bool:
-    """Tell whether guests promote their DRBD disks themselves, and no DRBDPrimary does."""
-    return description.replication.primary != "resource"
 
 
 def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Part:
@@ -79,8 +68,6 @@ def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Pa
     node_names = [node.name for node in description.nodes]
     places = [*(disk.nodes or node_names), *disk.diskless]
     times = _drbd_timeouts(description)
-    # After a fencing, Pacemaker notifies every replica before it plans again: each guest would wait for all disks.
-    notifications = {} if guests_hold_disks(description) else {"notify": "true"}
     primitive = Resource(
         id=device,
         agent="ocf:kvmha:DRBD",
@@ -92,44 +79,18 @@ def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Pa
             operation("monitor", times.monitor, MONITOR_INTERVAL),
         ),
     )
-    meta = {"interleave": "true", **notifications, "clone-max": str(len(places))}
+    # No notify: after a fencing, Pacemaker would notify every replica before it plans again and starts a guest.
+    meta = {"interleave": "true", "clone-max": str(len(places))}
     copies = Resource(id=clone, kind="clone", meta=meta)
     bans = _node_bans(clone, [node for node in node_names if node not in places])
     return Part(title=f"DRBD resource {disk.name}", primitive=primitive, clone=copies, constraints=bans)
 
 
-def _drbd_primary_part(disk: DrbdResource, ticket: str | None, description: ClusterDescription) -> Part:
-    primary = drbd_primary_id(disk.name)
-    device = drbd_device_id(disk.name)
-    clone = drbd_clone_id(disk.name)
-    times = _drbd_timeouts(description)
-    primitive = Resource(
-        id=primary,
-        agent="ocf:kvmha:DRBDPrimary",
-        params={"drbd_resource": disk.name},
-        operations=(
-            operation("start", times.promote),
-            operation("stop", times.demote),
-            operation("migrate_to", times.promote),
-            operation("migrate_from", times.promote),
-            operation("monitor", times.monitor, MONITOR_INTERVAL),
-        ),
-        meta={"allow-migrate": "true"},
-    )
-    constraints: list[Constraint] = [
-        Colocation(id=f"{primary}-with-drbd", resource=primary, with_resource=clone, score="INFINITY"),
-        _start_order(f"{device}-then-primary", first=clone, then=primary),
-        *_replica_rules(primary, primary, disk.name),
-    ]
-    constraints += _ticket_constraints(primary, ticket, description)
-    return Part(title=f"Primary role of {disk.name}", primitive=primitive, constraints=tuple(constraints))
-
-
-def _replica_rules(prefix: str, resource: str, disk: str) -> Iterator[Location]:
-    """Yield the rules that keep a resource to current replicas; the device's agent writes how good its replica is."""
+def _replica_rules(guest: str, disk: str) -> Iterator[Location]:
+    """Yield the rules that keep a guest to current replicas; the device's agent writes how good its replica is."""
     attribute = f"{PROMOTION_SCORE_PREFIX}{disk}"
-    yield _attribute_rule(f"{prefix}-score", resource, "defined", attribute)
-    yield _attribute_rule(f"{prefix}-known", resource, "not_defined", attribute, score="-INFINITY")
+    yield _attribute_rule(f"{guest}-on-{disk}-score", guest, "defined", attribute)
+    yield _attribute_rule(f"{guest}-on-{disk}-known", guest, "not_defined", attribute, score="-INFINITY")
 
 
 def _attribute_rule(name: str, resource: str, operation: str, attribute: str, score: str = "") -> Location:
@@ -158,11 +119,6 @@ def _drbd_timeouts(description: ClusterDescription) -> timing.DrbdTimeouts:
     )
 
 
-def promotion_time_s(description: ClusterDescription) -> int:
-    """Return how much longer the start of a guest may take that promotes its disks."""
-    return _drbd_timeouts(description).promote
-
-
 def guest_parts(description: ClusterDescription) -> Iterator[Part]:
     """Yield the guests; what keeps two of them apart, or in order, comes with the later one."""
     declared: set[str] = set()
@@ -178,7 +134,7 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
         constraints = (
             *_node_constraints(guest, description),
             *_base_score(guest, avoided),
-            *disk_constraints(guest, description),
+            *disk_constraints(guest),
             *_ticket_constraints(guest.name, guest.ticket, description),
             *ready,
             *([unlocked_first] if unlocked_first and guest is description.guests[-1] else ()),
@@ -219,7 +175,7 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
         lock_s=allowed_lock_s(guest),
     )
     waits = {"description": WAIT_META} if guest.after else {}
-    promotion_s = promotion_time_s(description) if guest.disks and guests_hold_disks(description) else 0
+    promotion_s = _drbd_timeouts(description).promote if guest.disks else 0
     operations = [
         operation("start", times.start + promotion_s, **waits),
         operation("stop", times.stop),
@@ -267,12 +223,8 @@ def _stickiness(guest: Guest, description: ClusterDescription) -> dict[str, str]
 
 
 def _migrate_to_on_fail(guest: Guest, description: ClusterDescription) -> str:
-    """Return on-fail of migrate_to; empty for Pacemaker's default, a stop on both nodes and a start.
-
-    A guest behind a DRBDPrimary always has the default: that role moves before it, and would be left half migrated.
-    """
-    can_stay = not guest.disks or guests_hold_disks(description)
-    return "block" if guest.migrate and can_stay and description.migration.given_up == "stay" else ""
+    """Return on-fail of migrate_to; empty for Pacemaker's default, a stop on both nodes and a start."""
+    return "block" if guest.migrate and description.migration.given_up == "stay" else ""
 
 
 def guest_params(guest: Guest, description: ClusterDescription) -> dict[str, str]:
@@ -295,7 +247,7 @@ def guest_params(guest: Guest, description: ClusterDescription) -> dict[str, str
         if 2 * (guest.boot_time or 0) > AGENTS_BOOT_TIMEOUT_S:
             params["boot_timeout"] = str(2 * (guest.boot_time or 0))
     params.update(guest.options)
-    if guest.disks and guests_hold_disks(description):
+    if guest.disks:
         # Options can name more, and take none away.
         params["drbd_resources"] = " ".join(sorted({*guest.disks, *params.get("drbd_resources", "").split()}))
     return params
@@ -319,18 +271,10 @@ def node_utilization(node: Node, *, is_counted: bool) -> dict[str, str]:
     return values
 
 
-def disk_constraints(guest: Guest, description: ClusterDescription) -> Iterator[Constraint]:
+def disk_constraints(guest: Guest) -> Iterator[Constraint]:
     """Yield what ties a guest to its DRBD disks."""
-    if guests_hold_disks(description):
-        for disk in guest.disks:
-            yield from _held_disk_constraints(guest.name, disk)
-        return
-    for primary in map(drbd_primary_id, guest.disks):
-        yield Colocation(
-            id=f"{guest.name}-with-{primary}", resource=guest.name, with_resource=primary, score="INFINITY"
-        )
-        yield _start_order(f"{primary}-then-{guest.name}", first=primary, then=guest.name)
-    yield from role_ties(guest.disks)
+    for disk in guest.disks:
+        yield from _held_disk_constraints(guest.name, disk)
 
 
 def _held_disk_constraints(guest: str, disk: str) -> Iterator[Constraint]:
@@ -352,19 +296,7 @@ def _held_disk_constraints(guest: str, disk: str) -> Iterator[Constraint]:
         symmetrical="false",
     )
     yield _start_order(f"{clone}-then-{guest}", first=clone, then=guest)
-    yield from _replica_rules(f"{guest}-on-{disk}", guest, disk)
-
-
-def role_ties(disks: Iterable[str]) -> list[Colocation]:
-    """Return the constraints that keep the DRBDPrimary resources of one guest together.
-
-    Pacemaker would place the first one without a look at the others, and the guest might then run nowhere.
-    """
-    roles = sorted(map(drbd_primary_id, disks))
-    return [
-        Colocation(id=f"{role}-with-{roles[0]}", resource=role, with_resource=roles[0], score="INFINITY")
-        for role in roles[1:]
-    ]
+    yield from _replica_rules(guest, disk)
 
 
 def _count_avoided(description: ClusterDescription) -> dict[str, int]:

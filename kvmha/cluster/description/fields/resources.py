@@ -79,8 +79,7 @@ MIGRATION = (
         default="stay",
         help="What happens to a guest whose migration is given up. stay (on-fail=block): it goes on running "
         "where it is, unless its node is shutting down. "
-        "restart: the cluster stops it and starts it on the target. A guest whose disk "
-        "has a DRBDPrimary resource is always restarted.",
+        "restart: the cluster stops it and starts it on the target.",
     ),
 )
 
@@ -155,8 +154,7 @@ REPLICATION = (
     choice_field(
         "primary",
         ("guest", "resource"),
-        help="What holds the Primary role of a disk: its guest, or a resource DRBDPrimary of its own. Without this "
-        "field a cluster keeps what it has, and a new one takes guest.",
+        help="No effect: each guest holds the Primary role of its disks.",
     ),
 )
 

@@ -14,7 +14,6 @@ from kvmha.actions.pools import held_disks
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.description.guest_sizes import drbd_resource
-from kvmha.cluster.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError, no_such
 from kvmha.features.guests.live_guest import LiveGuest
 from kvmha.host import CommandError
@@ -128,14 +127,8 @@ class GuestDisks(LiveGuest):
         """Return the DRBD resource that a source is; empty for any other."""
         return drbd_resource(source, [(each.minor, each.name) for each in self.cluster.drbd])
 
-    def find_primary(self, source: str) -> str:
-        """Return the node on which a DRBDPrimary has promoted a source; empty if there is none."""
-        seen = self.store.status.resource(drbd_primary_id(self.find_drbd(source)))
-        return seen.nodes[0] if seen is not None and seen.nodes else ""
-
     def choose_node(self) -> str:
         """Return the node that works on the disks: where the guest runs, or where it could start at once."""
-        primaries = (self.find_primary(name_source(disk)) for disk in self.defined.values())
         allowed = self.allowed_nodes
         online = (node for node in self.store.status.nodes if node.is_online and not node.is_standby)
         resources = [name for disk in self.defined.values() if (name := self.find_drbd(name_source(disk)))]
@@ -144,7 +137,7 @@ class GuestDisks(LiveGuest):
             (node for node in online if node.name in allowed),
             key=lambda node: (not held_disks.is_current_on(node.attributes, resources), node.name != here),
         )
-        node = next(filter(None, (self.node, *primaries, *(node.name for node in ready))), "")
+        node = self.node or next((node.name for node in ready), "")
         if not node:
             raise UserError(about(self.name, f"none of its nodes is online: {', '.join(allowed)}"))
         return node

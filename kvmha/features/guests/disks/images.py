@@ -37,7 +37,7 @@ class GuestImage:
     def __init__(self, guest: GuestDisks, disk: Disk) -> None:
         self._guest = guest
         self._disk = disk
-        self.node = guest.node or guest.find_primary(name_source(disk)) or guest.choose_node()
+        self.node = guest.node or guest.choose_node()
 
     @functools.cached_property
     def closed_size(self) -> int:

@@ -11,8 +11,6 @@ from kvmha.tools.pacemaker.cib.editor import add_operation, find_element, find_o
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from kvmha.tools.pacemaker.cib import Element
 
 PREFIX = "kvmha-move-"
@@ -78,22 +76,21 @@ LIFT_S = 1800
 """As long as a node may take to shut down."""
 
 
-def hide_pending_stops(root: Element, resource: str, along: Iterable[str]) -> None:
-    """Have the stops that end a live migration recorded only with their results, until ``remove``.
+def hide_pending_stops(root: Element, resource: str) -> None:
+    """Have the stop that ends a live migration recorded only with its result, until ``remove``.
 
     If the source is lost while such a stop is recorded as pending, the scheduler takes the resource for active on both
     nodes, and restarts it on the target (Pacemaker 2.1.5 and 3.0.0). Pacemaker 3 warns that the option is deprecated,
-    and has no other for it. ``along`` are those that migrate with this one.
+    and has no other for it.
     """
-    for name in (resource, *along):
-        element = find_element(root, name)
-        block_id = f"{name}{HIDDEN_STOP_MARK}{resource}"
-        stop = element.find("operations/op[@name='stop']") if element is not None else None
-        if stop is not None and stop.get("record-pending") is None and find_element(root, block_id) is None:
-            block = root.makeelement("meta_attributes", {"id": block_id})
-            pair = {"id": f"{block_id}.pending", "name": "record-pending", "value": "false"}
-            block.append(root.makeelement("nvpair", pair))
-            stop.append(block)
+    element = find_element(root, resource)
+    block_id = f"{resource}{HIDDEN_STOP_MARK}{resource}"
+    stop = element.find("operations/op[@name='stop']") if element is not None else None
+    if stop is not None and stop.get("record-pending") is None and find_element(root, block_id) is None:
+        block = root.makeelement("meta_attributes", {"id": block_id})
+        pair = {"id": f"{block_id}.pending", "name": "record-pending", "value": "false"}
+        block.append(root.makeelement("nvpair", pair))
+        stop.append(block)
 
 
 HIDDEN_STOP_MARK = "-stop-in-move-of-"

@@ -11,7 +11,7 @@ from kvmha.actions.pools import drbd_resources
 from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.cli.main import main
-from kvmha.cluster.description import primary_role, render, stored_description
+from kvmha.cluster.description import render, stored_description
 from kvmha.cluster.description.resource_ids import drbd_device_id
 from kvmha.errors import UserError
 from kvmha.tools import drbd
@@ -94,16 +94,17 @@ def test_an_origin_without_a_replica_on_a_node_of_its_pool_is_not_captured():
 
 
 @pytest.mark.parametrize(("guest", "waits_for"), [("db1", [("db1", "stop", "stop", "Optional")]), ("new", [])])
-def test_a_disk_that_is_being_made_stops_after_its_guest(guest, waits_for):
-    """A Primary role that cannot stop, as QEMU copies to its device, has its node fenced."""
+def test_a_disk_that_is_being_made_stops_after_its_guest(monkeypatch, guest, waits_for):
+    """A replica that cannot stop, as QEMU copies to its device, has its node fenced."""
     host = WritableCib()
-    host.set_status({"primary-x-vda": "n1", drbd_device_id(X.name): "n1"})
+    host.set_status({drbd_device_id(X.name): "n1"})
+    monkeypatch.setattr(drbd_resources.held_disks, "is_current_on", lambda _attributes, _names: True)
 
     def list_orders():
-        own = (each for each in host.configuration.orders if each.then == "primary-x-vda" and each.first == guest)
+        own = (each for each in host.configuration.orders if each.then == "drbd-x-vda-clone" and each.first == guest)
         return [(each.first, each.first_action, each.then_action, each.kind) for each in own]
 
-    drbd_resources.start_on(host, primary_role.with_form(storage().describe(X), primary_role.RESOURCE), "n1", guest)
+    drbd_resources.start_on(host, storage().describe(X), "n1", guest)
     assert list_orders() == waits_for
     drbd_resources.release(host.root, X.name)
     assert "being-made" not in cib.format_tree(host.root)

@@ -22,9 +22,9 @@ DUMP = """<config><resource name="r1">
 <host name="n1"><volume vnr="0"><device minor="0">/dev/drbd0</device><disk>/dev/b</disk></volume></host>
 <host name="n2"><volume vnr="0"><device minor="0">/dev/drbd0</device><disk>/dev/b</disk></volume></host>
 </resource></config>"""
-FENCED = """<cib><primitive id="primary-r1" type="DRBDPrimary"><instance_attributes id="a">
-<nvpair id="b" name="drbd_resource" value="r1"/></instance_attributes></primitive>
-<rsc_location id="drbd-fence-r1-n1-n2" rsc="primary-r1"><rule id="c" score="-INFINITY">
+FENCED = """<cib><master id="drbd-r1-clone"><primitive id="drbd-r1" type="DRBD"><instance_attributes id="a">
+<nvpair id="b" name="drbd_resource" value="r1"/></instance_attributes></primitive></master>
+<rsc_location id="drbd-fence-r1-n1-n2" rsc="drbd-r1-clone"><rule id="c" score="-INFINITY">
 <expression id="d" attribute="#uname" operation="eq" value="n1"/></rule></rsc_location></cib>"""
 
 

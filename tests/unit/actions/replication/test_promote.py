@@ -107,7 +107,7 @@ def test_a_cluster_that_does_not_answer_is_no_reason_for_force(host, capsys, ans
 
 CLUSTER = """<pacemaker-result><summary><current_dc with_quorum="true"/></summary>
 <nodes><node name="n1" online="true" unclean="false"/><node name="n2" online="true" unclean="false"/></nodes>
-<resources><resource id="primary-r1" resource_agent="ocf:kvmha:DRBDPrimary" role="Started" active="true" failed="false">
+<resources><resource id="drbd-r1" resource_agent="ocf:kvmha:DRBD" role="Promoted" active="true" failed="false">
 <node name="n2"/></resource></resources></pacemaker-result>"""
 
 

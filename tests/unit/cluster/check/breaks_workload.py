@@ -132,16 +132,14 @@ def drbd(old, new):
 NO_DISKS = ('<nvpair id="web1-disks" name="drbd_resources" value="r1"/>', "")
 
 
+RETIRED = """<primitive id="primary-r1" class="ocf" provider="kvmha" type="DRBDPrimary">
+  <operations><op id="primary-r1-monitor" name="monitor" interval="10s" timeout="20s"/></operations>
+</primitive>"""
+
+
 def promote_within(seconds):
-    """Put a DRBDPrimary between the guest and its disk."""
-    primary = f"""<primitive id="primary-r1" class="ocf" provider="kvmha" type="DRBDPrimary">
-      <instance_attributes id="r1-options"><nvpair id="r1" name="drbd_resource" value="r1"/></instance_attributes>
-      <operations>
-        <op id="primary-r1-start" name="start" interval="0s" timeout="{seconds}s"/>
-        <op id="primary-r1-monitor" name="monitor" interval="10s" timeout="20s"/>
-      </operations>
-    </primitive>"""
-    return Change(cib=(NO_DISKS, ("</resources>", f"{primary}</resources>")))
+    """Have a promotable clone, whose promotion may take so long."""
+    return Change(cib=(NO_DISKS, *PROMOTABLE.cib, (PROMOTE_REPLICA, PROMOTE_REPLICA.replace("90s", f"{seconds}s"))))
 
 
 def booth(old, new):
@@ -527,8 +525,8 @@ BREAKS = {
     "drbd-screen-port": ("drbd", drbd(":7790", ":5900"), drbd(":7790", ":5899"), ()),
     "drbd-verify": ("drbd", drbd("        verify-alg sha256;\n", ""), drbd("sha256", "crc32c"), ()),
     # DRBD notices after 10.5 s, corosync after 6.6 s; the handler takes 10 s.
-    "drbd-promote-time": ("drbd", promote_within(20), promote_within(21), ("drbd-convert",)),
-    "drbd-convert": ("drbd", promote_within(100), None, ()),
+    "drbd-promote-time": ("drbd", promote_within(20), promote_within(21), ()),
+    "drbd-convert": ("drbd", cib("</resources>", f"{RETIRED}</resources>"), None, ()),
     "drbd-hook": ("drbd", fields(has_libvirt_hook=False), fields(has_libvirt_hook=None), ()),
     "storage-untied": ("three", cib("</resources>", f"{MOUNT}</resources>"), None, ()),
     "tie-missing": ("three", cib("</resources>", f'<clone id="mounts">{MOUNT}</clone></resources>'), None, ()),

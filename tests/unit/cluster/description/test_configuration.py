@@ -12,11 +12,10 @@ from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import Node
 from kvmha.policy.placement import node_attributes
 from kvmha.resources.drbd import DRBD
-from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.resources.floating_ip import FloatingIP
 from kvmha.resources.virtual_domain import VirtualDomain
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import Colocation, Location, Order, Ticket
+from kvmha.tools.pacemaker.cib import Colocation, Location, Ticket
 from tests.cluster_templates import TEMPLATES
 
 NODES = "nodes: [{name: n1, addresses: [10.0.0.1]%s}, {name: n2, addresses: [10.0.0.2]%s}%s]\n"
@@ -95,7 +94,7 @@ def test_no_operation_gets_less_time_than_its_agent_advises(example):
     """crmsh 5 warns about each that does. The monitor of a guest's service has the time that its description gives."""
     advised = {
         (f"ocf:kvmha:{agent.__name__}", action.name): action.timeout
-        for agent in (DRBD, DRBDPrimary, FloatingIP, VirtualDomain)
+        for agent in (DRBD, FloatingIP, VirtualDomain)
         for action in agent.actions
         if not action.depth
     }
@@ -337,23 +336,11 @@ def test_a_guest_runs_on_its_nodes_only():
 DISK = "drbd: [{name: d1, minor: 0, disk: /dev/d1, port: 7788, nodes: [n1, n2]%s}]\n"
 
 
-ROLES = "replication: {primary: resource}\n"
-
-
 def test_a_guest_names_its_disks_whatever_its_options_say():
     found = made(GUEST % ", disks: [d1], options: {drbd_resources: own}" + DISK % "")
     assert [part.primitive.params["drbd_resources"] for part in found.parts if part.primitive.id == "web1"] == [
         "d1 own"
     ]
-    assert "primary-d1" not in [part.primitive.id for part in found.parts]
-
-
-def test_a_guest_follows_the_primary_role_of_its_disk():
-    found = made(GUEST % ", disks: [d1]" + DISK % "" + ROLES)
-    pairs = {(each.resource, each.with_resource) for each in found.constraints if isinstance(each, Colocation)}
-    orders = {(each.first, each.then) for each in found.constraints if isinstance(each, Order) and each.first}
-    assert pairs == {("primary-d1", "drbd-d1-clone"), ("web1", "primary-d1")}
-    assert orders == {("drbd-d1-clone", "primary-d1"), ("primary-d1", "web1")}
 
 
 def test_a_disk_is_up_where_it_has_a_copy_or_a_vote():
@@ -366,18 +353,16 @@ def test_a_disk_is_up_where_it_has_a_copy_or_a_vote():
     assert voting.meta["clone-max"] == "3"
 
 
-def test_a_ticket_holds_a_guest_and_the_disk_that_it_writes_to():
+def test_a_ticket_holds_a_guest():
     booth = """booth:
   {here: a, nic: br0, cidr_netmask: 24, sites: [{name: a, address: 10.9.0.1}, {name: b, address: 10.9.1.1}],
    arbitrators: [10.9.2.1], tickets: [{name: t1, loss_policy: stop}]}
 """
-    constraints = made(GUEST % ", disks: [d1], ticket: t1" + DISK % "" + booth + ROLES).constraints
+    constraints = made(GUEST % ", disks: [d1], ticket: t1" + DISK % "" + booth).constraints
     needs = [each for each in constraints if each.id.endswith("-needs-booth")]
-    assert [(each.resource, each.is_on_any_node) for each in needs] == [("primary-d1", True), ("web1", True)]
+    assert [(each.resource, each.is_on_any_node) for each in needs] == [("web1", True)]
     found = [each for each in constraints if isinstance(each, Ticket)]
-    assert [(each.resource, each.ticket, each.loss_policy) for each in found] == [
-        ("primary-d1", "t1", "stop"), ("web1", "t1", "stop"),
-    ]  # fmt: skip
+    assert [(each.resource, each.ticket, each.loss_policy) for each in found] == [("web1", "t1", "stop")]
 
 
 def test_forms_of_cluster_and_parts_of_descriptions_go_together():

@@ -64,9 +64,6 @@ RESOURCES = """
 <clone id="drbd-r1-clone"><primitive id="drbd-r1" class="ocf" provider="kvmha" type="DRBD">
   <instance_attributes id="d1"><nvpair id="d1r" name="drbd_resource" value="r1"/></instance_attributes>
 </primitive></clone>
-<primitive id="primary-r1" class="ocf" provider="kvmha" type="DRBDPrimary">
-  <instance_attributes id="p1"><nvpair id="p1r" name="drbd_resource" value="r1"/></instance_attributes>
-</primitive>
 <group id="pair">
   <primitive id="a" class="ocf" provider="x" type="Y"/><primitive id="b" class="ocf" provider="x" type="Y"/>
 </group>
@@ -109,8 +106,7 @@ def scores(constraints: str) -> dict[tuple[str, str], int]:
 @pytest.fixture
 def snapshot() -> ClusterSnapshot:
     constraints = """
-    <rsc_colocation id="c1" rsc="primary-r1" with-rsc="drbd-r1-clone" score="INFINITY"/>
-    <rsc_colocation id="c2" rsc="web1" with-rsc="primary-r1" score="INFINITY"/>"""
+    <rsc_colocation id="c1" rsc="web1" with-rsc="drbd-r1-clone" score="INFINITY"/>"""
     text = CIB.format(resources=RESOURCES, constraints=constraints)
     shown = crm_mon.parse_part(SHOWN, "cluster_status", is_quorate=False)
     return build_snapshot(facts_from_files(cib=text), cib.parse_tree(text), shown, source="test", at=None)

@@ -1,8 +1,6 @@
-"""A running cluster's DRBD disks are read back in both forms."""
+"""A running cluster's DRBD disks are read back."""
 
 from __future__ import annotations
-
-import pytest
 
 from kvmha.actions.guest_config import live_description
 from kvmha.cluster.description import cluster_yaml, render
@@ -17,7 +15,6 @@ cluster: demo
 nodes:
   - {name: n1, addresses: [10.77.0.11], fencing: {agent: fence_ipmilan}}
   - {name: n2, addresses: [10.77.0.12], fencing: {agent: fence_ipmilan}}
-replication: {primary: %s}
 drbd:
   - {name: a, minor: 1, disk: /dev/vg0/a, port: 7701}
   - {name: b, minor: 2, disk: /dev/vg1/b, port: 7702}
@@ -25,9 +22,8 @@ guests: [{name: web1, config: /etc/web1.xml, disks: [a, b]}]
 """
 
 
-@pytest.mark.parametrize("form", ["guest", "resource"])
-def test_a_guest_has_its_disks_and_no_option_for_them(form, monkeypatch):
-    described = cluster_yaml.parse(TEXT % form, "cluster.yaml")
+def test_a_guest_has_its_disks_and_no_option_for_them(monkeypatch):
+    described = cluster_yaml.parse(TEXT, "cluster.yaml")
     files = render.render(described)
     live = cib.parse(files["cib.xml"])
     dump = files["drbd/a.res"] + files["drbd/b.res"]
@@ -38,5 +34,5 @@ def test_a_guest_has_its_disks_and_no_option_for_them(form, monkeypatch):
     assert [disk["name"] for disk in values["drbd"]] == values["guests"][0]["disks"] == ["a", "b"]
     assert "drbd_resources" not in values["guests"][0].get("options", {})
     read = live_description.describe(FakeHost(), live)
-    assert (read.replication.primary, read.guests[0].disks) == (form, ("a", "b"))
-    assert (hook.PATH in host_requirements.list_programs(described, "n1")) == (form == "guest")
+    assert read.guests[0].disks == ("a", "b")
+    assert hook.PATH in host_requirements.list_programs(described, "n1")

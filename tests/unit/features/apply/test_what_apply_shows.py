@@ -114,7 +114,7 @@ def test_a_guest_of_guest_add_takes_one_line(capsys):
     text = (
         '<cib><configuration><primitive id="db7" class="ocf" provider="kvmha" type="VirtualDomain"/>'
         '<rsc_location id="db7-prefers-n1" rsc="db7" node="n1" score="100"/>'
-        '<rsc_order id="primary-db7-vda-then-db7" first="fence-n1" then="db7"/></configuration></cib>'
+        '<rsc_order id="drbd-db7-vda-clone-then-db7" first="fence-n1" then="db7"/></configuration></cib>'
     )
     guest, *constraints = cib.parse_tree(text).find("configuration")
 

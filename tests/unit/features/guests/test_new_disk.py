@@ -7,11 +7,9 @@ import json
 import pytest
 
 from kvmha.cluster.description import cluster_yaml
-from kvmha.cluster.description.resource_ids import drbd_primary_id
 from kvmha.errors import UserError
 from kvmha.features.guests import new_disk, new_guest
 from kvmha.host import ending_with_us
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 from kvmha.tools.qemu import qemu_img
 from tests.fakes import FakeHost
 from tests.unit.features.guests.commands import XML, take_images_as_whole
@@ -35,32 +33,29 @@ def host(mocker):
     return host
 
 
+@pytest.fixture(autouse=True)
+def _promoted(mocker):
+    """The device can be opened; tests/sim/test_held_disks.py has the promotion."""
+    mocker.patch("kvmha.actions.pools.held_disks.keep")
+    mocker.patch("kvmha.actions.pools.held_disks.query_closed", return_value={})
+
+
 @pytest.fixture
 def described(checkout):
-    """The example of a pair with DRBDPrimary resources, whose first DRBD resource is web4."""
+    """The example of a pair, whose first DRBD resource is web4."""
     path = checkout / "cluster-templates/two-node/cluster.yaml"
-    example = cluster_yaml.parse(path.read_text().replace("# primary: resource", "primary: resource"), str(path))
+    example = cluster_yaml.parse(path.read_text(), str(path))
     return example.replace(drbd=(example.drbd[0].replace(name="web4", minor=7),))
 
 
-def find(host, described, *fields, primary="n1", is_overwritten=False):
+def find(host, described, *fields, is_overwritten=False):
     new = new_guest.parse("web4", ("memory=1024", "vcpu=1", "network=none", f"image={IMAGE}", *fields))
-    resource = ResourceStatus(
-        name=drbd_primary_id("web4"), agent="ocf:kvmha:DRBDPrimary", nodes=(primary,), role="Started", is_failed=False
-    )
-    status = ClusterStatus(is_quorate=True, nodes=(), resources=(resource,))
-    return new_disk.find_disk(host, new, described, status, CLUSTER, is_overwritten=is_overwritten)
+    return new_disk.find_disk(host, new, described, CLUSTER, is_overwritten=is_overwritten)
 
 
 def test_a_drbd_resource_is_found_by_its_name(host, described):
     disk = find(host, described, "disk=web4")
     assert (disk.path, disk.size, disk.image_format, disk.is_file) == (DEVICE, 8 << 30, "raw", False)
-
-
-@pytest.mark.parametrize("name", ["web4", DEVICE])
-def test_a_replica_that_is_primary_elsewhere_is_not_touched(host, described, name):
-    with pytest.raises(UserError, match=r"DRBD resource web4 is Primary on n2, not on n1 \(run the command there"):
-        find(host, described, f"disk={name}", primary="n2", is_overwritten=True)
 
 
 @pytest.mark.parametrize(

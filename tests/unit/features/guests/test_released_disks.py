@@ -32,13 +32,11 @@ def definition(source):
             "<target dev='vda'/></disk></devices></domain>")  # fmt: skip
 
 
-@pytest.mark.parametrize(("form", "needed"), [("guest", "drbd-{}-clone"), ("resource", "primary-{}")])
 @pytest.mark.parametrize("guests", ["", "guests: [{name: web1}]", "guests: [{name: web1, disks: [old]}]"])
-def test_a_guest_stays_tied_to_a_disk_until_that_is_released(guests, form, needed):
-    head = f"{DESCRIPTION}replication: {{primary: {form}}}\n"
-    old = needed.format("old")
-    new = needed.format("new")
-    bare, described = (cluster_yaml.parse(head + text, "cluster.yaml") for text in ("", guests))
+def test_a_guest_stays_tied_to_a_disk_until_that_is_released(guests):
+    old = "drbd-old-clone"
+    new = "drbd-new-clone"
+    bare, described = (cluster_yaml.parse(DESCRIPTION + text, "cluster.yaml") for text in ("", guests))
     cluster = FixedCib(render.render_cib(bare))
     root = cluster.root
 

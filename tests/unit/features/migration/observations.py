@@ -16,8 +16,8 @@ CIB = """\
 <resources><primitive id="web1" class="ocf" provider="kvmha" type="VirtualDomain"><instance_attributes id="i">
 <nvpair id="i-c" name="config" value="/etc/web1.xml"/><nvpair id="i-t" name="migration_transport" value="tcp"/>
 </instance_attributes><meta_attributes id="m"><nvpair id="m-a" name="allow-migrate" value="true"/></meta_attributes>
-<operations><op id="o" name="migrate_to" interval="0s" timeout="120s"/></operations></primitive>{more}</resources>
-<constraints>{constraints}</constraints></configuration><status>{status}</status></cib>"""
+<operations><op id="o" name="migrate_to" interval="0s" timeout="120s"/></operations></primitive></resources>
+<constraints></constraints></configuration><status>{status}</status></cib>"""
 FAILED = """\
 <node_state id="1" uname="n1"><lrm id="1"><lrm_resources><lrm_resource id="web1"><lrm_rsc_op id="web1_migrate_to_0"
 operation="migrate_to" call-id="{call}" rc-code="1" op-status="0" exit-reason="{reason}"/>
@@ -26,8 +26,6 @@ MOVES = Progress(
     elapsed_s=1.0, total_mib=256, processed_mib=20, remaining_mib=200, speed_mib_s=100, dirty_mib_s=0, round=1,
     downtime_ms=0, throttle=0, post_copy_requests=0, setup_ms=10, is_post_copy=False,
 )  # fmt: skip
-PRIMARY = '<primitive id="primary" class="ocf" provider="kvmha" type="DRBDPrimary"/>'
-TOGETHER = '<rsc_colocation id="c" rsc="web1" with-rsc="primary" score="INFINITY"/>'
 
 
 def format_status(*nodes, pending=""):
@@ -45,7 +43,7 @@ def format_status(*nodes, pending=""):
 class Answers:
     """The answers that n1 gets about web1: of its commands, and of the libvirt ``here`` and ``there``."""
 
-    def __init__(self, mocker, *, has_primary_role=False):
+    def __init__(self, mocker):
         self.host = FakeHost()
         self.here = mocker.Mock()
         self.there = mocker.Mock()
@@ -53,9 +51,7 @@ class Answers:
         for node in ("n1", "n2", "n3"):
             self.host.commands["crm_resource", "--refresh", "--resource", "web1", "--node", node] = ""
         self.host.commands["crm_resource", "--wait", "--timeout=10s"] = ""
-        self._cib = CIB.replace("{more}", PRIMARY * has_primary_role).replace(
-            "{constraints}", TOGETHER * has_primary_role
-        )
+        self._cib = CIB
         mocker.patch(
             "kvmha.features.migration.context.Libvirt",
             lambda _host, uri, _left: self.here if ":///" in uri else self.there,

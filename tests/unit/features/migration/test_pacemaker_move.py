@@ -81,26 +81,6 @@ def test_a_cluster_that_does_nothing_is_not_waited_for_for_ever(answers):
     assert judge(answers, move, "n1") == LATE
 
 
-def test_a_guest_is_between_until_it_is_seen_to_move_after_its_primary_role(mocker):
-    answers = Answers(mocker, has_primary_role=True)
-    assert not answers.make_move().is_half_moved
-    move = begin(answers)
-    assert move.is_half_moved
-    move.progress = MOVES
-    assert not move.is_half_moved
-    assert not begin(answers, is_cold=True).is_half_moved
-
-
-def test_a_guest_without_a_primary_role_is_never_between(answers):
-    assert not begin(answers).is_half_moved
-
-
-def test_a_guest_whose_primary_role_moves_with_it_has_not_stayed_after_a_failure(mocker):
-    """The cluster stops it on both sides now, and starts it."""
-    answers = Answers(mocker, has_primary_role=True)
-    assert judge(answers, begin(answers), "n1", failure="why", seconds=6) == MOVING
-
-
 def test_an_abort_that_comes_before_the_move_has_begun_is_repeated(answers):
     no_job = LibvirtError("says: no job is active on the domain")
     answers.here.abort_job.side_effect = [no_job, no_job, None]

@@ -20,7 +20,7 @@ UPSC = ("upsc", "ups@nas")
 STATUS = """<pacemaker-result><summary><current_dc with_quorum="true"/></summary>
 <nodes><node name="n1" online="true" is_dc="true" type="member"/></nodes></pacemaker-result>"""
 
-HOLDER = promotion_constraints.PromotedResource(name="primary-r0", primitive="primary-r0")
+HOLDER = promotion_constraints.PromotedResource(name="web1", primitive="drbd-r0")
 BAN = promotion_constraints.exclusion_xml("r0", HOLDER, own="n1", peer="n2")
 REMOVE_BAN = promotion_constraints.delete_argv("drbd-fence-r0-n1-n2")
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 import pytest
 
 from kvmha.host import CommandTimeout
-from kvmha.ocf import codes
-from kvmha.ocf.agent import run_action
-from kvmha.ocf.env import OcfEnv
+from kvmha.ocf.agent import OcfError
 from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.policy.replica import dual_primary_mark
-from kvmha.resources.drbd.primary import DRBDPrimary
+from kvmha.resources.drbd import dual_primary, held_mark
+from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.tools import drbd
 from tests.fakes import FakeHost
 
@@ -73,17 +72,29 @@ def device(host: FakeHost) -> Device:
 
 @pytest.fixture(autouse=True)
 def _no_score(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The score has tests of its own."""
+    """The score and the attribute of the role have tests of their own."""
+    monkeypatch.setattr(held_mark.attrd_updater, "write", lambda *_words, **_more: None)
     monkeypatch.setattr("kvmha.resources.drbd.promotion_score.update_score", lambda *_words, **_more: None)
 
 
-def run(host: FakeHost, action: str, *, timeout: float = 60.0, interval: float = 0.0) -> int:
-    env = OcfEnv(
-        action=action, instance="primary-r1", params={"drbd_resource": "r1"}, timeout=timeout, interval=interval,
-        node="n1", migrate_source="n1" if action == "migrate_to" else "n2",
-        migrate_target="n2" if action == "migrate_to" else "n1",
-    )  # fmt: skip
-    return run_action(DRBDPrimary, env, host)
+def allow(host: FakeHost) -> None:
+    """Be the source of a migration to n2."""
+    dual_primary.open_for_target(HeldRole(host, "r1"), "n2")
+
+
+def promote(host: FakeHost) -> None:
+    """Be the target of a migration from n2."""
+    HeldRole(host, "r1").promote_beside("n2")
+
+
+def release(host: FakeHost) -> None:
+    held_mark.write(host, "r1")
+    HeldRole(host, "r1").release()
+
+
+def monitor(host: FakeHost) -> None:
+    """Do what the clone's monitor does about a mark."""
+    dual_primary.close(HeldRole(host, "r1"))
 
 
 def orders(host: FakeHost) -> list[tuple[str, ...]]:
@@ -94,22 +105,22 @@ def test_the_source_allows_two_primaries_after_it_has_left_a_mark(host, device):
     device.role = "Primary"
     was_marked = []
     host.commands[ALLOW] = lambda: was_marked.append(MARK in host.files) or ""
-    assert run(host, "migrate_to") == codes.SUCCESS
+    allow(host)
     assert was_marked == [True]
 
 
 def test_the_target_is_promoted_beside_the_source(host, device):
     device.peer_role = "Primary"
-    assert run(host, "migrate_from") == codes.SUCCESS
+    promote(host)
     assert device.role == "Primary"
     assert MARK in host.files
 
 
 def test_a_monitor_between_permission_and_promotion_does_not_take_the_permission_back(host, device):
-    """The clone's monitor runs beside migrate_from; it once forbade what was to be used in the next moment."""
+    """The clone's monitor runs beside libvirt's hook; it once forbade what was to be used in the next moment."""
     device.peer_role = "Primary"
-    host.commands[ALLOW] = lambda: "" if run(host, "monitor", interval=10) == codes.NOT_RUNNING else (1, "", "")
-    assert run(host, "migrate_from") == codes.SUCCESS
+    host.commands[ALLOW] = lambda: monitor(host) or ""
+    promote(host)
     assert orders(host) == [ALLOW]
     assert device.role == "Primary"
 
@@ -123,11 +134,11 @@ def test_a_move_that_begins_while_a_monitor_looks_keeps_its_permission(host, dev
     def look():
         looks.append(len(looks))
         if looks == [0]:
-            assert run(host, "migrate_to") == codes.SUCCESS
+            allow(host)
         return (0, device.events, "")
 
     host.commands[drbd.events_argv("r1")] = look
-    assert run(host, "monitor", interval=10) == codes.SUCCESS
+    monitor(host)
     assert orders(host) == [ALLOW]
     assert host.files[MARK].startswith(b"source ")
 
@@ -142,16 +153,16 @@ def test_a_permission_that_is_taken_back_before_the_promotion_is_given_again(hos
         return device.become("Primary")
 
     host.commands[("drbdsetup", "primary", "0")] = refuse_once
-    assert run(host, "migrate_from") == codes.SUCCESS
+    promote(host)
     assert orders(host) == [ALLOW, ALLOW]
     assert host.files[MARK].startswith(b"target ")
 
 
 def test_stop_on_the_source_demotes_and_forbids_it_again(host, device):
     device.role = "Primary"
-    run(host, "migrate_to")
+    allow(host)
     device.peer_role = "Primary"
-    assert run(host, "stop") == codes.SUCCESS
+    release(host)
     assert device.role == "Secondary"
     assert orders(host) == [ALLOW, FORBID]
     assert MARK not in host.files
@@ -159,25 +170,25 @@ def test_stop_on_the_source_demotes_and_forbids_it_again(host, device):
 
 def test_stop_without_a_move_tells_drbd_nothing_of_two_primaries(host, device):
     device.role = "Primary"
-    assert run(host, "stop") == codes.SUCCESS
+    release(host)
     assert orders(host) == []
 
 
 def test_a_resource_that_is_down_is_stopped_and_its_mark_goes(host, device):
     host.files[MARK] = b"source 900.0\n"
     device.is_up = False
-    assert run(host, "stop") == codes.SUCCESS
+    release(host)
     assert MARK not in host.files
     assert orders(host) == []
 
 
-def test_nothing_is_allowed_while_the_peer_is_behind_and_the_wait_ends_in_time(host, device, capfd):
+def test_nothing_is_allowed_while_the_peer_is_behind_and_the_wait_ends_in_time(host, device):
     device.role = "Primary"
     device.peer_disk = "Inconsistent"
     begin = host.now()
-    assert run(host, "migrate_to", timeout=60) == codes.ERR_GENERIC
+    with pytest.raises(OcfError, match="the data of n2 are not current"):
+        allow(host)
     assert host.now() - begin < 60
-    assert "the data of n2 are not current" in capfd.readouterr().err
     assert orders(host) == []
     assert MARK not in host.files
 
@@ -186,13 +197,15 @@ def test_a_peer_that_comes_into_step_in_time_is_waited_for(host, device):
     device.role = "Primary"
     device.peer_disk = "Inconsistent"
     host.after(5.0, lambda: setattr(device, "peer_disk", "UpToDate"))
-    assert run(host, "migrate_to") == codes.SUCCESS
+    allow(host)
+    assert orders(host) == [ALLOW]
 
 
 def test_a_target_that_is_not_promoted_leaves_no_window(host, device):
     device.peer_role = "Primary"
     device.refuses = "State change failed: (-1) Multiple primaries not allowed by config"
-    assert run(host, "migrate_from") == codes.ERR_GENERIC
+    with pytest.raises(OcfError, match="Multiple primaries"):
+        promote(host)
     assert orders(host)[-1] == FORBID
     assert MARK not in host.files
 
@@ -200,7 +213,8 @@ def test_a_target_that_is_not_promoted_leaves_no_window(host, device):
 def test_a_command_that_fails_leaves_no_mark(host, device):
     device.role = "Primary"
     host.commands[ALLOW] = (10, "", "unknown connection")
-    assert run(host, "migrate_to") == codes.ERR_GENERIC
+    with pytest.raises(OcfError, match="unknown connection"):
+        allow(host)
     assert MARK not in host.files
 
 
@@ -225,16 +239,9 @@ def test_the_monitor_closes_what_no_move_needs(host, device, mark, role, peer_ro
     host.files[MARK] = mark
     device.role = role
     device.peer_role = peer_role
-    assert run(host, "monitor", interval=10) == (codes.SUCCESS if role == "Primary" else codes.NOT_RUNNING)
+    monitor(host)
     assert (orders(host) == [FORBID]) is is_closed
     assert (MARK not in host.files) is is_closed
-
-
-def test_a_probe_closes_nothing(host, device):
-    host.files[MARK] = b"target 1000.0\n"
-    device.role = "Primary"
-    assert run(host, "monitor") == codes.SUCCESS
-    assert orders(host) == []
 
 
 def test_sides_that_parted_in_the_window_are_connected_again(host, device):
@@ -242,12 +249,12 @@ def test_sides_that_parted_in_the_window_are_connected_again(host, device):
     device.role = "Primary"
     device.connection = "StandAlone"
     device.peer_role = "Unknown"
-    run(host, "monitor", interval=10)
+    monitor(host)
     assert orders(host) == [CONNECT]
     assert MARK in host.files
     device.connection = "Connected"
     device.peer_role = "Secondary"
-    run(host, "monitor", interval=10)
+    monitor(host)
     assert MARK not in host.files
 
 
@@ -255,21 +262,5 @@ def test_a_window_that_cannot_be_closed_is_tried_again_and_fails_no_monitor(host
     host.files[MARK] = b"target 1000.0\n"
     device.role = "Primary"
     host.commands[FORBID] = CommandTimeout
-    assert run(host, "monitor", interval=10) == codes.SUCCESS
+    monitor(host)
     assert MARK in host.files
-
-
-def test_a_device_whose_io_fails_is_failed(host, device, capfd):
-    device.role = "Primary"
-    host.commands[drbd.events_argv("r1")] = device.events.replace("suspended:no", "suspended:no force-io-failures:yes")
-    assert run(host, "monitor", interval=10) == codes.ERR_GENERIC
-    assert "all I/O fails" in capfd.readouterr().err
-
-
-def test_start_promotes_with_the_guards_of_drbd(host, device, capfd):
-    assert run(host, "start") == codes.SUCCESS
-    assert device.role == "Primary"
-    device.role = "Secondary"
-    device.connection = "Connecting"
-    assert run(host, "start", timeout=20) == codes.ERR_GENERIC
-    assert "n2" in capfd.readouterr().err

@@ -5,22 +5,31 @@ from __future__ import annotations
 import pytest
 
 from kvmha.host import CommandMissing, CommandTimeout
-from kvmha.ocf import codes
-from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.replica import Peer, PeerVolume, Replica, Volume, dual_primary_mark
-from kvmha.resources.drbd import fence_peer, fencing_cases, lost_peer, unfence_peer
+from kvmha.resources.drbd import (
+    DRBD,
+    dual_primary,
+    fence_peer,
+    held_mark,
+    late_resume,
+    lost_peer,
+    migrating_guest,
+    replica_state,
+    unfence_peer,
+)
 from kvmha.resources.drbd.fencing_queue import FencingQueue, Request
-from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.tools import drbd
-from kvmha.tools.pacemaker import crm_mon, lost_nodes, promotion_constraints, stonith_admin
+from kvmha.tools.pacemaker import attrd_updater, crm_mon, lost_nodes, promotion_constraints, stonith_admin
 from tests.fakes import FakeHost
 from tests.unit.resources.drbd.test_bookkeeping import make_read_only
 
 ENVIRON = {"DRBD_RESOURCE": "r1", "DRBD_PEER": "n2", "DRBD_PEERS": "n2", "DRBD_CONF": "/etc/drbd.conf"}
-PRIMARY = """
-<primitive id="primary-r1" class="ocf" provider="kvmha" type="DRBDPrimary"><instance_attributes id="a">
-<nvpair id="b" name="drbd_resource" value="r1"/>{more}</instance_attributes></primitive>"""
+RESOURCES = """
+<clone id="drbd-r1-clone"><primitive id="drbd-r1" class="ocf" provider="kvmha" type="DRBD"><instance_attributes>
+<nvpair name="drbd_resource" value="r1"/>{more}</instance_attributes></primitive></clone>
+<primitive id="guest-r1"><instance_attributes><nvpair name="drbd_resources" value="r1"/></instance_attributes>
+</primitive>"""
 FENCE = "drbd-fence-r1-n1-n2"
 
 
@@ -38,8 +47,6 @@ class ScriptedNode:
         self.names = ("n1", "n2")
         self.more = ""
         self.constraints: dict[str, str] = {}
-        self.leaving = ""
-        """The node that the right to write is moving away from, and has not been stopped on."""
         self.answers = self.is_whole = True
         self.connection = "Connecting"
         self.peer_disk = "DUnknown"
@@ -62,7 +69,7 @@ class ScriptedNode:
         host.commands[stonith_admin.reboot_argv("n2")] = self.shoot
 
     def exclusion(self, own: str, peer: str) -> str:
-        holder = promotion_constraints.PromotedResource(name="primary-r1", primitive="primary-r1")
+        holder = promotion_constraints.PromotedResource(name="guest-r1", primitive="drbd-r1")
         return promotion_constraints.exclusion_xml("r1", holder, own=own, peer=peer)
 
     def create(self, xml: str):
@@ -83,35 +90,24 @@ class ScriptedNode:
         assert self.constraints, "who shoots first has won first"
         self.online = False
         self.promoted = False
-        self.leaving = ""
         return ""
 
     @property
     def cib(self) -> str:
-        resources = PRIMARY.format(more=self.more) if self.role else ""
+        resources = RESOURCES.format(more=self.more) if self.role else ""
         inside = "".join(self.constraints.values())
-        nodes = "".join(f'<node id="{number}" uname="{name}"/>' for number, name in enumerate(self.names, 1))
-        last = (
-            f'<lrm_rsc_op id="primary-r1_last_0" operation="{"migrate_to" if self.leaving else "stop"}" rc-code="0"/>'
-        )
-        history = f'<lrm><lrm_resources><lrm_resource id="primary-r1">{last}</lrm_resource></lrm_resources></lrm>'
-        return (
-            f"<cib><nodes>{nodes}</nodes><resources>{resources}</resources><constraints>{inside}</constraints>"
-            f'<status><node_state uname="{self.leaving or "n2"}">{history}</node_state></status></cib>'
-        )
+        nodes = "".join(f'<node id="{number}" uname="{name}"/>' for number, name in enumerate((*self.names, "n3"), 1))
+        return f"<cib><nodes>{nodes}</nodes><resources>{resources}</resources><constraints>{inside}</constraints></cib>"
 
     @property
     def status(self) -> str:
         yes = {True: "true", False: "false"}
         own, peer = self.names
-        where = f'<node name="{peer if self.promoted else own}"/>'
-        both = f'<node name="{own}"/>' if self.promoted else ""
         return (
             f'<pacemaker-result><summary><current_dc with_quorum="{yes[self.quorum]}"/></summary><nodes>'
             f'<node name="{own}" online="true" unclean="false"/>'
             f'<node name="{peer}" online="{yes[self.online]}" unclean="{yes[self.unclean]}"/></nodes>'
-            '<resources><resource id="primary-r1" resource_agent="ocf:kvmha:DRBDPrimary" role="Started" active="true">'
-            f"{where}{both}</resource></resources></pacemaker-result>"
+            "<resources/></pacemaker-result>"
         )
 
     def meets(self) -> None:
@@ -135,8 +131,11 @@ def host() -> FakeHost:
 
 
 @pytest.fixture
-def cluster(host: FakeHost) -> ScriptedNode:
-    return ScriptedNode(host)
+def cluster(host: FakeHost, monkeypatch) -> ScriptedNode:
+    node = ScriptedNode(host)
+    held = {"n2": held_mark.PROMOTED}
+    monkeypatch.setattr(attrd_updater, "query_all", lambda *_words, **_more: held if node.promoted else {})
+    return node
 
 
 @pytest.fixture(autouse=True)
@@ -148,11 +147,12 @@ def requested(monkeypatch):
 
 
 @pytest.fixture
-def guest(host: FakeHost) -> None:
+def guest(host: FakeHost, monkeypatch) -> None:
     """Have a guest on this node, which holds the device open."""
     host.processes[4242] = ("/usr/bin/qemu-system-x86_64",)
     host.links["/proc/4242/fd/9"] = "/dev/drbd0"
     host.devices["/proc/4242/fd/9"] = (147, 0)
+    monkeypatch.setattr(migrating_guest, "locate", lambda _host, _replica: "here")
 
 
 def fence(host: FakeHost, *, environ: dict[str, str] | None = None, seconds: int = 60) -> int:
@@ -255,12 +255,12 @@ def test_a_promotion_does_not_wait_that_long(host, cluster):
     assert host.now() - begin <= fence_peer.PROMOTION_LIMIT + 2
 
 
-def test_of_two_that_lost_each_other_the_second_hears_that_it_is_the_one(host, cluster):
+def test_of_two_that_lost_each_other_the_second_hears_that_it_is_the_one(host, cluster, guest):
     cluster.constraints[FENCE] = cluster.exclusion("n2", "n1")
     assert fence(host) == 6
 
 
-def test_the_second_is_told_so_even_when_both_wrote_at_one_time(host, cluster):
+def test_the_second_is_told_so_even_when_both_wrote_at_one_time(host, cluster, guest):
     def late():
         cluster.constraints[FENCE] = cluster.exclusion("n2", "n1")
         return (108, "", "Call failed: File exists")
@@ -303,41 +303,38 @@ def demotions(cluster, monkeypatch):
 
 
 @pytest.mark.parametrize("side", ["target", "source"])
-def test_in_a_move_the_side_without_the_guest_lets_the_other_act(host, cluster, demotions, side):
+def test_in_a_move_the_side_without_the_guest_steps_down(host, cluster, demotions, side):
     """On the source that is so once the guest has left it."""
     cluster.promoted = True
     host.files[dual_primary_mark("r1")] = f"{side} 990.0\n".encode()
-    host.after(5.0, lambda: cluster.constraints.update({FENCE: cluster.exclusion("n2", "n1")}))
-    assert fence(host) == 6
+    assert fence(host) == 1
     assert stonith_admin.reboot_argv("n2") not in host.ran
-    assert demotions == ([[FENCE]] if side == "target" else [])
+    assert (demotions, cluster.constraints) == ([[]], {})
 
 
-def test_the_target_of_a_move_does_not_take_its_source_for_one_that_cannot_write(host, cluster, demotions):
-    """The cluster shows the right to write on the target alone, while the guest is still on the source."""
-    cluster.leaving = "n2"
-    host.files[dual_primary_mark("r1")] = b"target 990.0\n"
-    host.after(5.0, lambda: cluster.constraints.update({FENCE: cluster.exclusion("n2", "n1")}))
-    assert fence(host) == 6
-    assert 'value="n1"' in cluster.constraints[FENCE]
-
-
-def test_a_source_that_is_demoted_meanwhile_is_not_fenced(host, cluster):
-    cluster.leaving = "n2"
-    host.files[dual_primary_mark("r1")] = b"target 990.0\n"
-    host.after(5.0, lambda: setattr(cluster, "leaving", ""))
+def test_a_target_that_steps_down_meanwhile_is_not_fenced(host, cluster, guest):
+    cluster.promoted = True
+    host.files[dual_primary_mark("r1")] = b"source 990.0\n"
+    host.after(5.0, lambda: setattr(cluster, "promoted", False))
     begin = host.now()
     assert fence(host) == 4
     assert 5 <= host.now() - begin < 10
     assert stonith_admin.reboot_argv("n2") not in host.ran
 
 
-def test_a_source_that_does_nothing_is_fenced_by_the_target_in_the_end(host, cluster):
-    cluster.leaving = "n2"
-    host.files[dual_primary_mark("r1")] = b"target 990.0\n"
+def test_a_promotable_clone_that_is_promoted_on_both_nodes_has_the_peer_fenced_at_once(host, cluster, monkeypatch):
+    monkeypatch.setitem(globals(), "RESOURCES", RESOURCES.replace("<clone", "<master").replace("clone>", "master>"))
+    promoted = '<resource id="drbd-r1" role="Promoted" active="true"><node name="n2"/></resource>'
+    host.commands[crm_mon.ARGV] = lambda: cluster.status.replace(
+        "<resources/>", f"<resources>{promoted * cluster.online}</resources>"
+    )
+    holder = promotion_constraints.parse(cluster.cib, "r1").holder
+    xml = promotion_constraints.exclusion_xml("r1", holder, own="n1", peer="n2")
+    host.commands[promotion_constraints.create_argv(xml)] = lambda: cluster.create(xml)
     begin = host.now()
     assert fence(host) == 7
-    assert host.now() - begin > fencing_cases.GUESTLESS_DELAY
+    assert stonith_admin.reboot_argv("n2") in host.ran
+    assert host.now() - begin < 5
 
 
 def test_of_two_that_would_have_each_other_fenced_only_the_first_does(host, cluster, guest):
@@ -399,7 +396,7 @@ def test_nodes_that_the_cluster_calls_otherwise_are_found(host, cluster):
     assert 'value="b"' in next(iter(cluster.constraints.values()))
 
 
-def test_nodes_that_the_cluster_knows_without_their_domain_are_excluded_by_its_names(host, cluster):
+def test_nodes_that_the_cluster_knows_without_their_domain_are_excluded_by_its_names(host, cluster, guest):
     """DRBD has what uname says, and a constraint on a name that no node has keeps nobody from anything."""
     host.files["/proc/sys/kernel/hostname"] = b"n1.example.com\n"
     environ = {**ENVIRON, "DRBD_PEER": "n2.example.com"}
@@ -472,12 +469,12 @@ def sixty(host, cluster, monkeypatch):
 
     def create_or_run(*argv, **options):
         if "--create" in argv:
-            is_refused = any(f'"primary-{name}"' in argv[-1] for name in refused)
+            is_refused = any(f'"guest-{name}"' in argv[-1] for name in refused)
             host.commands[argv] = (78, "", "invalid") if is_refused else cluster.create(argv[-1])
         return run(*argv, **options)
 
     monkeypatch.setattr(host, "run", create_or_run)
-    monkeypatch.setitem(globals(), "PRIMARY", "".join(PRIMARY.replace("r1", name) for name in names))
+    monkeypatch.setitem(globals(), "RESOURCES", "".join(RESOURCES.replace("r1", name) for name in names))
     events = cluster.events.removesuffix("exists -\n")
     host.commands[drbd.events_argv()] = "".join(events.replace("r1", name) for name in names)
     return refused
@@ -491,7 +488,7 @@ def test_sixty_disks_ask_the_cluster_once(host, cluster, sixty):
     assert cluster.cib.count("<rsc_location") == 60
 
 
-def test_each_disk_gets_its_own_answer(host, cluster, sixty):
+def test_each_disk_gets_its_own_answer(host, cluster, guest, sixty):
     sixty.append("r2")
     cluster.constraints["r3"] = cluster.exclusion("n2", "n1").replace("r1", "r3")
     others = [queue_up(host, name) for name in ("r2", "r3", "r4")]
@@ -524,13 +521,17 @@ def test_one_monitor_asks_for_all_that_still_wait(host, cluster, sixty):
 # ------------------------------------------------- what a handler could not do in its time
 
 
-def monitor(host: FakeHost, *, suspended_at: float) -> int:
-    host.files["/run/kvmha/DRBD/r1"] = f"life=x\npeer=n2\nsuspended={suspended_at:.0f}\n".encode()
-    env = OcfEnv(
-        action="monitor", instance="primary-r1", params={"drbd_resource": "r1"}, interval=10.0, timeout=20.0, node="n1"
-    )
-    return run_action(DRBDPrimary, env, host)
+def monitor(host: FakeHost, *, suspended_at: float | None) -> None:
+    """Do what the clone's monitor does for I/O that waits for a fencing."""
+    if suspended_at is not None:
+        host.files["/run/kvmha/DRBD/r1"] = f"life=x\npeer=n2\nsuspended={suspended_at:.0f}\n".encode()
+    agent = DRBD(MONITOR, host)
+    late_resume.resume_io(agent, replica_state.read_replica(agent, "r1"))
 
+
+MONITOR = OcfEnv(
+    action="monitor", instance="drbd-r1", params={"drbd_resource": "r1"}, interval=10.0, timeout=20.0, node="n1"
+)
 
 RESUME = ("drbdsetup", "resume-io", "0")
 
@@ -538,7 +539,7 @@ RESUME = ("drbdsetup", "resume-io", "0")
 def test_the_monitor_lets_frozen_io_go_on_once_the_peer_is_off(host, cluster):
     cluster.online = False
     host.commands[RESUME] = ""
-    assert monitor(host, suspended_at=900) == codes.SUCCESS
+    monitor(host, suspended_at=900)
     assert host.ran[-1] == RESUME
     assert list(cluster.constraints) == [FENCE]
     assert "peer n2 behind" in host.read("/var/lib/kvmha/drbd/r1")
@@ -550,42 +551,32 @@ def test_the_monitor_leaves_io_frozen_while_the_peer_may_be_running(host, cluste
     cluster.quorum = what != "no-quorum"
     cluster.answers = what != "no-cluster"
     cluster.promoted = what == "promoted"
-    assert monitor(host, suspended_at=900) == codes.SUCCESS
+    host.files[dual_primary_mark("r1")] = b"source 990.0\n"
+    monitor(host, suspended_at=900)
     assert RESUME not in host.ran
     assert stonith_admin.reboot_argv("n2") not in host.ran
 
 
 def test_the_monitor_leaves_a_replica_that_is_connected_again_to_drbd(host, cluster):
     cluster.meets()
-    assert monitor(host, suspended_at=900) == codes.SUCCESS
+    monitor(host, suspended_at=900)
     assert RESUME not in host.ran
 
 
 def test_the_mark_of_a_long_migration_stays_while_the_handler_needs_it(host, cluster):
     host.files[dual_primary_mark("r1")] = b"target 1.0\n"
-    assert monitor(host, suspended_at=995) == codes.SUCCESS
+    dual_primary.close(DRBD(MONITOR, host))
     assert host.exists(dual_primary_mark("r1"))
 
 
-def test_the_monitor_needs_nobody_else_to_have_seen_that_the_io_is_frozen(host, cluster):
-    """Pacemaker 2.1.5 was seen not to run the clone's monitor, which writes it down, after a maintenance."""
+def test_the_monitor_counts_the_time_of_the_handler_from_its_first_look(host, cluster):
     cluster.online = False
     host.commands[RESUME] = ""
     host.files["/run/kvmha/DRBD/r1"] = b"life=x\npeer=n2\n"
     for _ in range(4):
-        env = OcfEnv(
-            action="monitor", instance="primary-r1", params={"drbd_resource": "r1"}, interval=10.0, timeout=20.0
-        )
-        assert run_action(DRBDPrimary, env, host) == codes.SUCCESS
+        monitor(host, suspended_at=None)
         host.sleep(10.0)
     assert RESUME in host.ran
-
-
-def test_no_answer_of_drbd_fails_the_monitor_unless_the_io_waits_for_a_fencing(host, cluster):
-    env = OcfEnv(action="monitor", instance="primary-r1", params={"drbd_resource": "r1"}, interval=10.0, timeout=20.0)
-    for answer, code in ((CommandTimeout, 1), (cluster.events, 0), (CommandTimeout, codes.DEGRADED)):
-        host.commands[drbd.events_argv("r1")] = answer
-        assert run_action(DRBDPrimary, env, host) == code
 
 
 def test_a_slow_node_and_a_silent_cluster_do_not_make_the_monitor_time_out(host, cluster):
@@ -598,12 +589,12 @@ def test_a_slow_node_and_a_silent_cluster_do_not_make_the_monitor_time_out(host,
     host.commands[drbd.events_argv("r1")] = answer_slowly
     host.commands[promotion_constraints.query_argv()] = CommandTimeout
     began = host.now()
-    assert monitor(host, suspended_at=900) == codes.SUCCESS
+    monitor(host, suspended_at=900)
     assert host.now() - began < 20
 
 
 def test_the_handler_itself_is_given_time_first(host, cluster):
-    assert monitor(host, suspended_at=995) == codes.SUCCESS
+    monitor(host, suspended_at=995)
     assert promotion_constraints.query_argv() not in host.ran
 
 
@@ -618,7 +609,7 @@ def test_the_monitor_takes_back_a_constraint_that_was_left(host, cluster):
         volumes=(Volume(number=0, minor=0, disk="UpToDate"),),
         peers=(Peer(name="n2", connection="Connected", volumes=(PeerVolume(number=0, disk="UpToDate"),)),),
     )
-    agent = DRBDPrimary(OcfEnv(action="monitor", params={"drbd_resource": "r1"}), host)
+    agent = DRBD(MONITOR, host)
     behind = PeerVolume(number=0, disk="Inconsistent")
     gone_client = PeerVolume(number=0, replication="Off", disk="DUnknown", is_client=True)
     for leaves in (
@@ -643,7 +634,7 @@ def test_the_monitor_takes_back_a_constraint_that_was_left(host, cluster):
 def test_the_mark_stays_until_the_last_constraint_is_taken_back(host, cluster):
     fence(host)
     cluster.constraints["drbd-fence-r1-n1-n3"] = cluster.exclusion("n1", "n3")
-    agent = DRBDPrimary(OcfEnv(action="monitor", params={"drbd_resource": "r1"}), host)
+    agent = DRBD(MONITOR, host)
     unfence_peer.remove_constraints(agent, "r1", between=("n1", "n2"))
     assert list(cluster.constraints) == ["drbd-fence-r1-n1-n3"]
     assert unfence_peer.is_marked(host, "r1")

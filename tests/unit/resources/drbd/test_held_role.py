@@ -6,11 +6,9 @@ import pytest
 
 from kvmha import HELD_ROLE_PREFIX
 from kvmha.host import CommandError, CommandTimeout
-from kvmha.ocf.agent import OcfError, run_action
-from kvmha.ocf.env import OcfEnv
+from kvmha.ocf.agent import OcfError
 from kvmha.policy.replica import dual_primary_mark
 from kvmha.resources.drbd import cluster_nodes, held_mark, held_role
-from kvmha.resources.drbd.primary import DRBDPrimary
 from kvmha.resources.virtual_domain import drbd_disks, libvirt_hook
 from kvmha.tools.qemu import qemu_process
 from tests.unit.resources.drbd.test_bookkeeping import fill, make_read_only
@@ -114,12 +112,6 @@ def test_the_monitor_demotes_what_nothing_uses(host, drbd, told, act, reasons):
     assert not is_held(host, drbd, told)
 
 
-def test_a_probe_of_a_primary_resource_takes_the_role_over(host, drbd, told):
-    held_role.HeldRole(host, "r0").promote()
-    assert run_action(DRBDPrimary, OcfEnv(action="monitor", params={"drbd_resource": "r0"}), host) == 0
-    assert (drbd.role, told, held_mark.list_marked(host)) == ("Primary", {}, [])
-
-
 def test_an_attribute_that_cannot_be_read_is_not_taken_for_absent(host, drbd):
     drbd.cluster = None
     with pytest.raises(CommandError, match="does not reach the cluster"):
@@ -194,17 +186,6 @@ def test_a_replica_is_not_promoted_during_its_demotion(host, drbd, told, monkeyp
     with pytest.raises(OcfError, match="its demotion has not ended"), held_role.hold(host, "r0"):
         pass
     assert not is_held(host, drbd, told)
-
-
-@pytest.mark.parametrize(("peer", "code"), [("unclean", 0), ("online", 1)])
-def test_the_stop_of_a_drbd_primary_does_not_fail_for_a_fencing(host, drbd, act, peer, code):
-    act("monitor", meta=PLAIN_CLONE)
-    drbd.lose_peer()
-    vars(drbd).update(role="Primary", suspended="fencing", holder_leaves_at=float("inf"))
-    drbd.cluster["n2"] = peer
-    env = OcfEnv(action="stop", instance="primary-r0", params={"drbd_resource": "r0"}, timeout=20.0)
-    assert run_action(DRBDPrimary, env, host) == code
-    assert held_mark.is_marked(host, "r0") == (code == 0)
 
 
 def test_a_promotion_waits_for_the_fencing_of_a_lost_peer(host, drbd, act):

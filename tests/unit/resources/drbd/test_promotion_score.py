@@ -1,4 +1,4 @@
-"""The monitor of DRBD and the start of DRBDPrimary run at the same time, and both write the promotion score."""
+"""The monitor of DRBD and the start of a guest run at the same time, and both write the promotion score."""
 
 from __future__ import annotations
 
@@ -9,10 +9,9 @@ import threading
 import pytest
 
 from kvmha.host import CommandTimeout
-from kvmha.ocf.agent import run_action
-from kvmha.ocf.env import OcfEnv
 from kvmha.policy.replica import dual_primary_mark
-from kvmha.resources.drbd.primary import DRBDPrimary
+from kvmha.resources.drbd import promote
+from kvmha.resources.drbd.held_role import HeldRole
 
 SCORE = "drbd-promotion-score-r0"
 PLAIN_CLONE = {"clone_max": "2"}
@@ -66,15 +65,17 @@ def run_by_turns(host, seed, *actions):
 @pytest.mark.parametrize("seed", range(60))
 def test_a_monitor_during_a_failover_does_not_leave_the_promoted_node_with_a_low_score(act, drbd, host, seed):
     """With 1000 against 10000, the guest would leave as soon as the failed node is back."""
-    start = OcfEnv(action="start", instance="primary-r0", params={"drbd_resource": "r0"}, timeout=90.0, node="n1")
     drbd.peer_role = "Primary"
     act("monitor", meta=PLAIN_CLONE)
     drbd.lose_peer()
     drbd.cluster["n2"] = "off"
     codes = run_by_turns(
-        host, seed, lambda: act("monitor", meta=PLAIN_CLONE), lambda: run_action(DRBDPrimary, start, host)
+        host,
+        seed,
+        lambda: act("monitor", meta=PLAIN_CLONE),
+        lambda: promote.promote_replica(HeldRole(host, "r0")).replica.role,
     )
-    assert sorted(codes) == [0, 190]
+    assert set(codes) == {190, "Primary"}
 
     drbd.find_peer()
     act("monitor", meta=PLAIN_CLONE)
@@ -113,16 +114,8 @@ def failed_disk(act, drbd):
     drbd.disk = "Diskless"
 
 
-def test_the_guest_leaves_a_failed_disk_only_when_the_peer_has_reported_it_too(failed_disk, act, drbd, host):
-    assert scores_of_monitors(act, drbd, host, 4) == ["10000", "10000", "10", "10"]
-
-
-def test_a_disk_that_fails_again_has_its_own_time(failed_disk, act, drbd, host):
-    scores_of_monitors(act, drbd, host, 1)
-    drbd.disk = "UpToDate"
-    scores_of_monitors(act, drbd, host, 3)
-    drbd.disk = "Diskless"
-    assert scores_of_monitors(act, drbd, host, 3) == ["10000", "10000", "10"]
+def test_the_guest_leaves_a_failed_disk(failed_disk, act, drbd, host):
+    assert scores_of_monitors(act, drbd, host, 2) == ["10", "10"]
 
 
 def test_the_score_of_a_disk_that_is_back_waits_for_a_migration_to_begin(failed_disk, act, drbd, host):
@@ -160,19 +153,14 @@ def test_and_for_the_end_of_all_migrations_of_its_node(failed_disk, act, drbd, h
     assert scores_of_monitors(act, drbd, host, 3) == ["10", "10", "10000"]
 
 
-def test_a_replica_that_loses_the_last_data_in_that_time_loses_its_score_at_once(failed_disk, act, drbd, host):
+def test_a_replica_that_loses_the_last_data_loses_its_score_at_once(failed_disk, act, drbd, host):
     scores_of_monitors(act, drbd, host, 1)
     drbd.peer_disk = "Inconsistent"
     assert scores_of_monitors(act, drbd, host, 1) == [None]
 
 
-def test_the_score_falls_at_once_if_that_time_cannot_be_recorded(failed_disk, act, drbd, host, mocker):
-    mocker.patch("kvmha.ocf.state_file.write", side_effect=OSError("No space left on device"))
-    assert scores_of_monitors(act, drbd, host, 1) == ["10"]
-
-
 @pytest.mark.parametrize(("role", "meta"), [("Secondary", PLAIN_CLONE), ("Primary", {})])
-def test_the_score_falls_at_once_where_no_guest_migrates(act, drbd, host, role, meta):
+def test_the_score_falls_also_where_no_guest_migrates(act, drbd, host, role, meta):
     drbd.role = role
     assert scores_of_monitors(act, drbd, host, 1, meta) == ["10000"]
     drbd.disk = "Diskless"

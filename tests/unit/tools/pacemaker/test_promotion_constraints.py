@@ -9,14 +9,10 @@ import pytest
 from kvmha.tools.pacemaker import promotion_constraints
 from kvmha.tools.pacemaker.promotion_constraints import Exclusion
 
-PRIMARY = """
-<primitive id="primary-r1" class="ocf" provider="kvmha" type="DRBDPrimary">
-  <instance_attributes id="a"><nvpair id="b" name="drbd_resource" value="r1"/>
-  <nvpair id="c" name="node_map" value="a:n1"/></instance_attributes>
-</primitive>"""
 PLAIN = """
 <clone id="drbd-r1-clone"><primitive id="drbd-r1" class="ocf" provider="kvmha" type="DRBD">
-  <instance_attributes id="d"><nvpair id="e" name="drbd_resource" value="r1"/></instance_attributes>
+  <instance_attributes id="d"><nvpair id="e" name="drbd_resource" value="r1"/>
+  <nvpair id="c" name="node_map" value="a:n1"/></instance_attributes>
 </primitive></clone>"""
 PROMOTABLE = PLAIN.replace(
     "<primitive",
@@ -24,11 +20,15 @@ PROMOTABLE = PLAIN.replace(
     1,
 )
 MASTER = PLAIN.replace("clone>", "master>").replace("<clone", "<master")
+GUEST = """
+<primitive id="web1"><instance_attributes><nvpair name="drbd_resources" value="r1"/></instance_attributes>
+</primitive>"""
 
 
 def cib(resources, constraints=""):
     return (
-        f"<cib><configuration><resources>{resources}</resources><constraints>{constraints}</constraints>"
+        '<cib><configuration><nodes><node uname="n1"/><node uname="n2"/></nodes>'
+        f"<resources>{resources}</resources><constraints>{constraints}</constraints>"
         "</configuration></cib>"
     )
 
@@ -36,10 +36,8 @@ def cib(resources, constraints=""):
 @pytest.mark.parametrize(
     ("resources", "name", "role"),
     [
-        pytest.param(PLAIN + PRIMARY, "primary-r1", "", id="the-resource-that-moves"),
         pytest.param(PROMOTABLE, "drbd-r1-clone", "Promoted", id="promotable-clone"),
         pytest.param(MASTER, "drbd-r1-clone", "Promoted", id="master-of-pacemaker-1"),
-        pytest.param(PROMOTABLE + PRIMARY, "primary-r1", "", id="both"),
     ],
 )
 def test_what_promotes_a_resource_is_found(resources, name, role):
@@ -47,7 +45,7 @@ def test_what_promotes_a_resource_is_found(resources, name, role):
     assert (holder.name, holder.role) == (name, role)
 
 
-@pytest.mark.parametrize("resources", [PRIMARY.replace('value="r1"', 'value="r10"'), ""])
+@pytest.mark.parametrize("resources", [PLAIN.replace('value="r1"', 'value="r10"'), ""])
 def test_where_nothing_promotes_it_nothing_is_found(resources):
     assert promotion_constraints.parse(cib(resources), "r1").holder is None
 
@@ -62,7 +60,7 @@ def test_the_role_of_a_plain_clone_is_held_by_the_guest_that_names_it_or_by_none
 
 
 def test_its_parameters_tell_the_names_of_nodes():
-    assert promotion_constraints.parse(cib(PRIMARY), "r1").holder.params["node_map"] == "a:n1"
+    assert promotion_constraints.parse(cib(PLAIN), "r1").holder.params["node_map"] == "a:n1"
 
 
 def test_two_nodes_write_one_constraint_of_which_only_the_first_comes_through():
@@ -74,7 +72,7 @@ def test_two_nodes_write_one_constraint_of_which_only_the_first_comes_through():
     assert promotion_constraints.exclusion_id("a/b:c", "n 1", "n2") == "drbd-fence-a.b.c-n.1-n2"
 
 
-@pytest.mark.parametrize("resources", [PRIMARY, PROMOTABLE])
+@pytest.mark.parametrize("resources", [PLAIN + GUEST, PROMOTABLE])
 def test_the_constraint_excludes_the_peer_and_is_read_back(resources):
     holder = promotion_constraints.parse(cib(resources), "r1").holder
     xml = promotion_constraints.exclusion_xml("r1", holder, own="n2", peer="n1")
@@ -86,42 +84,17 @@ def test_the_constraint_excludes_the_peer_and_is_read_back(resources):
 
 
 def test_a_constraint_of_a_resource_whose_name_begins_alike_is_left_alone():
-    other = PRIMARY.replace("primary-r1", "primary-r1-b").replace('value="r1"', 'value="r1-b"')
+    other = PROMOTABLE.replace("r1", "r1-b")
     xml = promotion_constraints.exclusion_xml(
         "r1-b", promotion_constraints.parse(cib(other), "r1-b").holder, own="n1", peer="n2"
     )
-    assert promotion_constraints.parse(cib(PRIMARY + other.replace('id="', 'id="x'), xml), "r1").exclusions == ()
+    assert promotion_constraints.parse(cib(PROMOTABLE + other, xml), "r1").exclusions == ()
 
 
 def test_a_value_that_is_no_xml_is_quoted():
-    holder = promotion_constraints.parse(cib(PRIMARY), "r1").holder
+    holder = promotion_constraints.parse(cib(PLAIN), "r1").holder
     xml = promotion_constraints.exclusion_xml("r1", holder, own="n1", peer='n"2<')
     assert ElementTree.fromstring(xml).find("rule/expression").get("value") == 'n"2<'
-
-
-HISTORY = """
-<cib><configuration><resources>{resources}</resources></configuration>
-<status><node_state uname="n1"><lrm><lrm_resources>
-<lrm_resource id="primary-r1"><lrm_rsc_op id="primary-r1_last_0" operation="{operation}" rc-code="{rc}"/>
-<lrm_rsc_op id="primary-r1_monitor_10000" operation="monitor" rc-code="0"/></lrm_resource>
-<lrm_resource id="web1"><lrm_rsc_op id="web1_last_0" operation="migrate_to" rc-code="0"/></lrm_resource>
-</lrm_resources></lrm></node_state></status></cib>"""
-
-
-@pytest.mark.parametrize(
-    ("operation", "rc", "leaving"),
-    [
-        pytest.param("start", 0, (), id="runs"),
-        pytest.param("migrate_to", 0, ("n1",), id="moves"),
-        pytest.param("migrate_to", 193, ("n1",), id="begins-to-move"),
-        pytest.param("stop", 193, ("n1",), id="is-being-stopped"),
-        pytest.param("stop", 0, (), id="was-stopped"),
-    ],
-)
-def test_a_node_that_it_moves_away_from_has_it_until_its_stop(operation, rc, leaving):
-    """crm_mon shows it on the target alone by then."""
-    text = HISTORY.format(resources=PRIMARY, operation=operation, rc=rc)
-    assert promotion_constraints.parse(text, "r1").leaving == leaving
 
 
 def test_what_is_no_cib_is_refused():
@@ -130,33 +103,30 @@ def test_what_is_no_cib_is_refused():
 
 
 # What Pacemaker 2.1.5 had on the source of a guest's second migration, with fewer attributes.
-PROBED = '<lrm_rsc_op id="primary-web1_last_0" operation="monitor" call-id="27" rc-code="7" interval="0"/>'
+PROBED = '<lrm_rsc_op id="web1_last_0" operation="monitor" call-id="27" rc-code="7" interval="0"/>'
 ARRIVED = (
-    '<lrm_rsc_op id="primary-web1_migrate_from_0" operation="migrate_from" call-id="43" rc-code="0" interval="0"/>'
-    '<lrm_rsc_op id="primary-web1_monitor_10000" operation="monitor" call-id="47" rc-code="0" interval="10000"/>'
+    '<lrm_rsc_op id="web1_migrate_from_0" operation="migrate_from" call-id="43" rc-code="0" interval="0"/>'
+    '<lrm_rsc_op id="web1_monitor_10000" operation="monitor" call-id="47" rc-code="0" interval="10000"/>'
 )
-LEAVES = '<lrm_rsc_op id="primary-web1_migrate_to_0" operation="migrate_to" call-id="67" rc-code="0" interval="0"/>'
-STOPPED = '<lrm_rsc_op id="primary-web1_last_0" operation="stop" call-id="78" rc-code="0" interval="0"/>'
+LEAVES = '<lrm_rsc_op id="web1_migrate_to_0" operation="migrate_to" call-id="67" rc-code="0" interval="0"/>'
+STOPPED = '<lrm_rsc_op id="web1_last_0" operation="stop" call-id="78" rc-code="0" interval="0"/>'
 
 
 def with_history(operations):
     return (
-        '<cib><primitive id="primary-web1" type="DRBDPrimary"><instance_attributes>'
-        '<nvpair name="drbd_resource" value="web1"/></instance_attributes></primitive>'
-        '<status><node_state uname="n2" expected="down"><lrm><lrm_resources>'
-        f'<lrm_resource id="primary-web1">{operations}</lrm_resource></lrm_resources></lrm></node_state></status></cib>'
+        '<cib><status><node_state uname="n2" expected="down"><lrm><lrm_resources>'
+        f'<lrm_resource id="web1">{operations}</lrm_resource></lrm_resources></lrm></node_state></status></cib>'
     )
 
 
 @pytest.mark.parametrize(
-    ("operations", "leaving", "absent"),
+    ("operations", "absent"),
     [
-        pytest.param(PROBED, (), ("n2",), id="never ran"),
-        pytest.param(PROBED + ARRIVED, (), (), id="came by a migration"),
-        pytest.param(PROBED + ARRIVED + LEAVES, ("n2",), (), id="is the source of a migration"),
-        pytest.param(STOPPED + ARRIVED + LEAVES, (), ("n2",), id="was stopped after it"),
+        pytest.param(PROBED, ("n2",), id="never ran"),
+        pytest.param(PROBED + ARRIVED, (), id="came by a migration"),
+        pytest.param(PROBED + ARRIVED + LEAVES, (), id="is the source of a migration"),
+        pytest.param(STOPPED + ARRIVED + LEAVES, ("n2",), id="was stopped after it"),
     ],
 )
-def test_a_migration_counts_although_it_is_not_the_entry_last_0(operations, leaving, absent):
-    assert promotion_constraints.parse(with_history(operations), "web1").leaving == leaving
-    assert promotion_constraints.parse_absent_nodes(with_history(operations), "primary-web1") == absent
+def test_a_migration_counts_although_it_is_not_the_entry_last_0(operations, absent):
+    assert promotion_constraints.parse_absent_nodes(with_history(operations), "web1") == absent
