@@ -52,7 +52,7 @@ def make_files(host: Host, document: Document, guest: str, domain: str, is_froze
         "cluster": live.properties.get("cluster-name", ""),
         "guests": sorted(resource.id for resource in guests),
         "stopped": sorted(resource.id for resource in guests if target_role.is_stopped(live, resource)),
-        "fields": _find_fields(described, guest),
+        "fields": find_fields(described, guest),
         "pools": _find_pools(document, definition),
         **_find_home(document, described, guest),
     }
@@ -78,7 +78,7 @@ def _read_description(host: Host, document: Document) -> tuple[ClusterDescriptio
     return described, ""
 
 
-def _find_fields(described: ClusterDescription | None, guest: str) -> dict[str, object] | None:
+def find_fields(described: ClusterDescription | None, guest: str) -> dict[str, object] | None:
     """Return the fields of a guest that have not their defaults; None if it is not described."""
     own = next((each for each in described.guests if each.name == guest), None) if described else None
     if own is None:
