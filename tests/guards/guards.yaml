@@ -2078,6 +2078,14 @@ sent-backup-in-part:
   tests:
     - sim/test_sites_changes.py::test_a_snapshot_of_which_restic_has_read_only_a_part_is_not_taken_for_the_copy
 
+sent-part-beside-copy:
+  harm: the note that confirms the copy of a last backup also confirms a snapshot that lacks a part of it
+  file: actions/backup_store/catalog.py
+  text: 'if any(f"{EXCEPT}{snapshot.original or snapshot.id}" in note.tags for note in own):'
+  instead: 'if False:'
+  tests:
+    - sim/test_sites_changes.py::test_a_snapshot_of_which_restic_has_read_only_a_part_is_not_taken_for_the_copy
+
 switch-other-guest:
   harm: a switch stops another guest of the same name at home
   file: features/site/switch.py
@@ -2109,6 +2117,22 @@ way-back-definition:
   instead: 'if False:'
   tests:
     - sim/test_sites_definition.py::test_the_way_back_is_refused_for_a_change_of_the_definition_until_it_is_overridden
+
+way-back-fields:
+  harm: what was changed in a guest's fields at the standby site is dropped unasked
+  file: features/site/definition_changes.py
+  text: 'if old != new:'
+  instead: 'if False:'
+  tests:
+    - sim/test_sites_definition.py::test_changed_fields_and_settings_of_disks_are_listed
+
+setup-lost-guests:
+  harm: after a disaster, the old cluster.yaml makes guests without data that stand in the way of the restore
+  file: features/apply/cluster_setup.py
+  text: '        _refuse_lost_guests(host, wanted, options)'
+  instead: '        pass'
+  tests:
+    - sim/test_old_description.py::test_it_is_refused_with_the_steps_before_a_host_is_changed
 
 restore-asks-standby:
   harm: a restore starts a guest that the standby runs
@@ -2165,6 +2189,30 @@ lost-written-replica:
   instead: 'if False:'
   tests:
     - sim/test_sites_base.py::test_after_a_loss_it_is_mended_or_not_started
+
+lost-overdue-replica:
+  harm: a switch after a loss starts a replica that has not been compared for months
+  file: features/site/replica_checks.py
+  text: 'is_overdue = _is_overdue(standby, replica)'
+  instead: 'is_overdue = False'
+  tests:
+    - sim/test_sites_base.py::test_after_a_loss_an_overdue_comparison_is_made_first
+
+lost-write-seen-by-peer:
+  harm: a switch after a loss misses a write that only another node has counted
+  file: features/site/replica_checks.py
+  text: 'if verdict != DOUBT or not any(mark.counter for mark in replica.marks.values()):'
+  instead: 'if True:'
+  tests:
+    - sim/test_sites_base.py::test_after_a_loss_a_write_that_only_another_node_has_counted_is_found
+
+lost-samples:
+  harm: a switch after a loss starts a guest on a device that was emptied before a reboot
+  file: features/site/replica_checks.py
+  text: '_compare_samples(standby, own, replica, backup) if verdict == DOUBT else replica'
+  instead: 'replica'
+  tests:
+    - sim/test_sites_base.py::test_after_a_loss_samples_find_an_emptied_device_whose_writes_nobody_has_counted
 
 switch-recorded-with-guest:
   harm: what a guest has written after an interrupted switch is taken for damage, and overwritten
