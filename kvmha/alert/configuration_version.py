@@ -17,6 +17,7 @@ import re
 from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -39,7 +40,7 @@ def may_win(status: ClusterStatus) -> bool:
     # A reinstalled host must not replace the cluster's configuration by its empty one.
     if not status.resources:
         return False
-    replicas = [each for each in status.resources if each.agent.replace("::", ":") == "ocf:kvmha:DRBD"]
+    replicas = [each for each in status.resources if each.agent.replace("::", ":") == DRBD_AGENT]
     if not replicas or not is_alone(status):
         return True
     prefixes = (PROMOTION_SCORE_PREFIX, *(f"master-{each.name.partition(':')[0]}" for each in replicas))

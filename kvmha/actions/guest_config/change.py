@@ -14,7 +14,7 @@ from kvmha.cluster.description.fields import Guest
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.guest_sizes import can_migrate, drbd_resource
 from kvmha.cluster.description.yaml_reader import defaults
-from kvmha.cluster.facts.records import GUEST_AGENT, GUEST_AGENTS
+from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
 from kvmha.record import Record
@@ -22,6 +22,7 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import guest_definitions
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import editor, stopped_backups, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 

@@ -15,8 +15,8 @@ from kvmha.cluster.description.fields import CLUSTER, ClusterDescription, DrbdRe
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.live_fields import read_fields
 from kvmha.cluster.description.yaml_reader import build_record, defaults
-from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.policy.timing import NFS_LEASE_S
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import pool_disks
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_data.freeze import has_agent
 from kvmha.actions.guest_data.running_guest import find_identity
-from kvmha.cluster.facts.records import ADDRESS_AGENTS, GUEST_AGENT, GUEST_AGENTS
+from kvmha.cluster.facts.records import ADDRESS_AGENTS, GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
@@ -28,6 +28,7 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.libvirt import LibvirtError, kept_shutdown
 from kvmha.tools.libvirt.kept_shutdown import KeptShutdown
 from kvmha.tools.pacemaker import cib, rest
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import move_constraint, target_role
 from kvmha.tools.qemu import qemu_process
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.description.primary_role import REPLICA_AGENT
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -22,7 +22,7 @@ def list_off(status: ClusterStatus) -> set[str]:
 
 def list_absent(status: ClusterStatus) -> set[str]:
     """Return these nodes, and those in standby on which the cluster has stopped all replicas."""
-    replicas = (each for each in status.resources if each.agent == REPLICA_AGENT and each.pending != "Monitoring")
+    replicas = (each for each in status.resources if each.agent == DRBD_AGENT and each.pending != "Monitoring")
     busy = {node for each in replicas for node in each.nodes}
     drained = {node.name for node in status.nodes if node.is_online and node.is_standby and not node.is_maintenance}
     return list_off(status) | (drained - busy if status.has_majority else set())

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.cluster.description import primary_role
-from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.remedy import advise
 from kvmha.tools.libvirt import hook
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Expression, is_true
 
 if TYPE_CHECKING:
@@ -76,10 +76,10 @@ def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
 
 def _list_lacking(live: Cib, guest: str, disk: str) -> Iterator[str]:
     """Yield what a guest lacks of the constraints for a disk that it holds."""
-    replicas = (each for each in live.primitives() if each.agent == primary_role.REPLICA_AGENT)
+    replicas = (each for each in live.primitives() if each.agent == DRBD_AGENT)
     clone = next((each.parent for each in replicas if each.params.get("drbd_resource") == disk), None)
     if clone is None:
-        yield f"no clone of {primary_role.REPLICA_AGENT}"
+        yield f"no clone of {DRBD_AGENT}"
         return
     colocated = (each for each in live.colocations if (each.resource, each.with_resource) == (guest, clone))
     if not any(each.score.lstrip("+") == "INFINITY" for each in colocated):

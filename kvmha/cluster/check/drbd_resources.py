@@ -15,11 +15,12 @@ from kvmha.cluster.check.remedies import APPLY, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts.guest_stacks import GuestStacks
-from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENT
+from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.remedy import advise, advise_step
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import is_true
 
 if TYPE_CHECKING:
@@ -45,7 +46,7 @@ def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
     single = {each.name for each in facts.drbd or () if not allows_two_primaries(each)}
     for resource in facts.resources(DRBD_AGENTS):
         most = facts.ties.count_instances((resource.id, PROMOTE))
-        is_own = resource.agent == primary_role.REPLICA_AGENT
+        is_own = resource.agent == DRBD_AGENT
         if most > 1 and (is_own or resource.params.get("drbd_resource") in single):
             clone = facts.ties.find_outermost(resource.id).id
             refuser = resource.agent if is_own else "DRBD without allow-two-primaries"
@@ -67,7 +68,7 @@ def _check_drbd_notify(facts: Facts) -> Iterator[RuleResult]:
         clone = _find_clone(facts, resource)
         if clone is None or is_true(clone.meta.get("notify", resource.meta.get("notify", "false"))):
             continue
-        is_own = resource.agent == primary_role.REPLICA_AGENT
+        is_own = resource.agent == DRBD_AGENT
         if not is_own or clone.is_promotable:
             yield Problem(
                 subject=clone.id,

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.description.resource_ids import drbd_clone_id
 from kvmha.errors import UserError
 from kvmha.remedy import about
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from kvmha.tools.pacemaker.cib import is_true
 
 if TYPE_CHECKING:
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
 PARAMETER = "drbd_resources"
 """The parameter of a guest that names the disks which it holds."""
 
-REPLICA_AGENT = "ocf:kvmha:DRBD"
 
 RETIRED_AGENT = "ocf:kvmha:DRBDPrimary"
 """Until kvmha 0.4 it could hold the role in the guest's place. A saved configuration may still have it."""
@@ -34,7 +34,7 @@ def list_named(guest: Resource) -> list[str]:
 def list_held(live: Cib) -> dict[str, str]:
     """Return the DRBD resources that are a plain clone as cluster.yaml makes it, by the clone's id."""
     held = {}
-    for replica in (each for each in live.primitives() if each.agent == REPLICA_AGENT):
+    for replica in (each for each in live.primitives() if each.agent == DRBD_AGENT):
         name = replica.params.get("drbd_resource", "")
         clone = live.resource(replica.parent) if replica.parent == drbd_clone_id(name) else None
         is_plain = clone is not None and clone.kind == "clone" and not is_true(clone.meta.get("promotable", "false"))

@@ -14,6 +14,7 @@ from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.policy.server_rooms import ServerRooms, parse_rooms
 from kvmha.record import Record
 from kvmha.tools.fencing import fence_agent
+from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import is_true, operation_timeout_ms, parse_interval_ms, parse_timeout_ms, properties
 from kvmha.tools.qemu import qemu_process
 
@@ -31,10 +32,9 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Cib, Resource
     from kvmha.tools.pacemaker.cib.node_status import FailedOperation
 
-GUEST_AGENT = "ocf:kvmha:VirtualDomain"
 GUEST_AGENTS = (GUEST_AGENT, "ocf:heartbeat:VirtualDomain")
-ADDRESS_AGENTS = ("ocf:kvmha:FloatingIP", "ocf:heartbeat:IPaddr2")
-DRBD_AGENTS = ("ocf:kvmha:DRBD", "ocf:linbit:drbd", "ocf:heartbeat:drbd")
+ADDRESS_AGENTS = (ADDRESS_AGENT, "ocf:heartbeat:IPaddr2")
+DRBD_AGENTS = (DRBD_AGENT, "ocf:linbit:drbd", "ocf:heartbeat:drbd")
 REMOTE_AGENT = "ocf:pacemaker:remote"
 
 DESCRIPTION = "cluster.yaml"

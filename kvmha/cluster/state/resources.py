@@ -6,12 +6,13 @@ import re
 from typing import TYPE_CHECKING, cast
 
 from kvmha import PROMOTION_SCORE_PREFIX
-from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENT, GUEST_AGENTS
+from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS
 from kvmha.cluster.state import durations
 from kvmha.cluster.state.dependencies import Dependencies, max_instances
 from kvmha.policy import cluster_snapshot
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.guest_claims import SAME_ON_NODE
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import is_true, kept_stopped, node_status
 from kvmha.tools.pacemaker.cib.values import current_role_name
 

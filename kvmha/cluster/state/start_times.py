@@ -9,9 +9,9 @@ import contextlib
 import re
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
 if TYPE_CHECKING:

@@ -14,13 +14,13 @@ from kvmha.cluster.description.configuration.settings import APART, PREFERENCE, 
 from kvmha.cluster.description.fields.resources import ALERT, DRBD, FLOATING_IP, GUEST, MIGRATION, REPLICATION
 from kvmha.cluster.description.live_fields import list_colocated, list_scored_nodes, read_fields
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
-from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.features.apply.running_nodes import as_number, as_options, without_defaults
 from kvmha.host import CommandError
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.power_agents import POWER_ON_ALERT
 from kvmha.tools import drbd
 from kvmha.tools.drbd import drbd_conf
+from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import is_true, parse_timeout_ms
 
 if TYPE_CHECKING:
@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 30.0
 
-ADDRESS_AGENT = "ocf:kvmha:FloatingIP"
-DRBD_AGENT = "ocf:kvmha:DRBD"
 
 DRBD_OPTIONS = {
     "protocol": ("net", "protocol"),

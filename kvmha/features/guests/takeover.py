@@ -13,7 +13,6 @@ from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config import libvirt_domains
 from kvmha.actions.guest_config.change import find_guest, read_definitions
-from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError, cannot_write
 from kvmha.features.adopt import adopt_plan, adopt_steps, adopt_utilization
@@ -23,6 +22,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 

@@ -21,6 +21,7 @@ from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.libvirt import Libvirt, LibvirtError
 from kvmha.tools.linux import proc_stat
 from kvmha.tools.pacemaker import cib, crm_mon, guest_definitions
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import own_properties
 
 if TYPE_CHECKING:
@@ -29,7 +30,6 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
-GUEST_AGENT = "ocf:kvmha:VirtualDomain"
 CONTAINER_AGENTS = ("ocf:heartbeat:podman", "ocf:heartbeat:docker")
 
 QUERY_TIMEOUT_S = 30.0

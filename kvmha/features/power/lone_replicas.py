@@ -14,6 +14,7 @@ from kvmha.policy.cold_start import was_left_equal, without_command
 from kvmha.remedy import advise, with_remedy
 from kvmha.resources.drbd import cluster_nodes, local_replica, peer_data_store
 from kvmha.tools.drbd.commands import DEFAULT_CONFIGURATION
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from kvmha.tools.pacemaker.cib import is_true
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ def predict_losses(host: Host, saved: Cib, dead: Sequence[str]) -> dict[str, tup
 
     Raises CommandError.
     """
-    settings = [each.params for each in saved.primitives() if each.agent == "ocf:kvmha:DRBD"]
+    settings = [each.params for each in saved.primitives() if each.agent == DRBD_AGENT]
     guarded = {each.get("drbd_resource", ""): each for each in settings if is_true(each.get("stale_data_guard", "1"))}
     if not guarded or any(replica.resource in guarded for replica in local_replica.local_replicas(host)):
         return {}

@@ -8,7 +8,6 @@ from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.guest_sizes import can_migrate
 from kvmha.cluster.facts.fence_levels import list_levels
-from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.cluster.state import fence_trials, unwritable_files
 from kvmha.policy import fencing_proof, guest_state
 from kvmha.policy.address_ranges import is_in_network
@@ -18,6 +17,7 @@ from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import rtnetlink, service_probe
+from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
@@ -29,8 +29,6 @@ if TYPE_CHECKING:
 
 LIBVIRT_TIMEOUT_S = 5.0
 SERVICE_TIMEOUT_S = 2.0
-
-ADDRESS_AGENT = "ocf:kvmha:FloatingIP"
 
 
 def why_no_start(context: MigrationContext, facts: Facts, resource: Resource) -> str:
@@ -45,7 +43,7 @@ def why_no_start(context: MigrationContext, facts: Facts, resource: Resource) ->
     if resource.agent == ADDRESS_AGENT:
         return _why_no_address(context, resource.params)
     needed: list[str] = []
-    if resource.agent == primary_role.REPLICA_AGENT:
+    if resource.agent == DRBD_AGENT:
         conf = resource.params.get("drbdconf", commands.DEFAULT_CONFIGURATION)
         try:
             own = configuration.read(context.host, resource.params["drbd_resource"], conf).host(context.host.name())

@@ -15,6 +15,7 @@ from kvmha.ocf import state_file
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.tools import drbd
 from kvmha.tools.drbd import resyncs
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -57,7 +58,7 @@ def order_resyncs(context: MigrationContext, say: Callable[[str], None]) -> bool
 def _list_queue(context: MigrationContext) -> list[Resync]:
     """Return the devices that receive: those of running guests first, then by priority, then the quickest guest."""
     live = context.cib
-    own = {each.params.get("drbd_resource") for each in live.primitives() if each.agent == primary_role.REPLICA_AGENT}
+    own = {each.params.get("drbd_resource") for each in live.primitives() if each.agent == DRBD_AGENT}
     if not own:
         return []
     receiving = {each.minor: each for each in resyncs.query(context.host) if each.is_target and each.resource in own}

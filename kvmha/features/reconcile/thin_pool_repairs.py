@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.description import primary_role
 from kvmha.tools import drbd
 from kvmha.tools.block import block_device, lvm, thin_pools
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -34,7 +34,7 @@ def switch_zeroing_on(context: MigrationContext, say: Callable[[str], None]) -> 
     if not thin_pools.query_without_zeroing(host, devices):
         return True
     primitives = context.cib.primitives()
-    own = {each.params.get("drbd_resource") for each in primitives if each.agent == primary_role.REPLICA_AGENT}
+    own = {each.params.get("drbd_resource") for each in primitives if each.agent == DRBD_AGENT}
     replicas = drbd.parse_events(host.run(*drbd.events_argv(), timeout=drbd.TIMEOUT).out)
     volumes = (volume for replica in replicas if replica.resource in own for volume in replica.volumes)
     pools = thin_pools.query_without_zeroing(host, (f"{block_device.DRBD}{volume.minor}" for volume in volumes))

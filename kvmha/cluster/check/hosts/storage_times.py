@@ -11,12 +11,12 @@ from kvmha.cluster.check.hosts.host_rule import disks_of_guests, hosts_with, kno
 from kvmha.cluster.check.recovery import predict_recovery
 from kvmha.cluster.check.remedies import set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown
-from kvmha.cluster.facts.records import GUEST_AGENT
 from kvmha.policy import guest_state, timing
 from kvmha.policy.formats import format_count
 from kvmha.policy.host_facts import DRBD, FC, ISCSI, MULTIPATH, NFS, NVME, RBD, storage_wait
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.error_policy import STOP
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

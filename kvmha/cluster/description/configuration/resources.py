@@ -23,6 +23,7 @@ from kvmha.policy.guest_state import WAIT_META
 from kvmha.policy.network_links import split_zone
 from kvmha.policy.service_check import MONITOR_SLACK_S
 from kvmha.policy.start_order import start_waves
+from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import (
     Colocation,
     Expression,
@@ -70,7 +71,7 @@ def _drbd_device_part(disk: DrbdResource, description: ClusterDescription) -> Pa
     times = _drbd_timeouts(description)
     primitive = Resource(
         id=device,
-        agent="ocf:kvmha:DRBD",
+        agent=DRBD_AGENT,
         params={"drbd_resource": disk.name, **disk.options},
         operations=(
             operation("start", times.start),
@@ -193,7 +194,7 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
     priority = PRIORITY if guest.priority is None else guest.priority
     return Resource(
         id=guest.name,
-        agent="ocf:kvmha:VirtualDomain",
+        agent=GUEST_AGENT,
         params=guest_params(guest, description),
         operations=tuple(operations),
         meta={
@@ -369,7 +370,7 @@ def floating_ip_parts(description: ClusterDescription) -> Iterator[Part]:
 
 def _floating_ip_primitive(name: str, params: dict[str, str]) -> Resource:
     operations = (operation("start", 20), operation("stop", 20), operation("monitor", 20, MONITOR_INTERVAL))
-    return Resource(id=name, agent="ocf:kvmha:FloatingIP", params=params, operations=operations)
+    return Resource(id=name, agent=ADDRESS_AGENT, params=params, operations=operations)
 
 
 def booth_parts(booth: Booth) -> tuple[Part, ...]:

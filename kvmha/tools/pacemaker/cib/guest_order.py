@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Cib
-
-GUEST_AGENT = "ocf:kvmha:VirtualDomain"
 
 
 def order_id(guest: str, other: str) -> str:

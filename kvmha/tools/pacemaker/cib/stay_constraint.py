@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import editor, move_constraint, node_status
-from kvmha.tools.pacemaker.cib.guest_order import GUEST_AGENT
 from kvmha.tools.pacemaker.cib.move_constraint import STAY_PREFIX
 
 if TYPE_CHECKING:
