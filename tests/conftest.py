@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.runner import tiers
-from tests.runner.plans import IN_A_NODE, ORDINARY, SYSTEM_FOLDERS
+from tests.runner.plans import ORDINARY, SYSTEM_FOLDERS
 
 pytest.register_assert_rewrite(
     "tests.zoo.keeper", "tests.zoo.copies", "tests.zoo.devices", "tests.zoo.restores", "tests.zoo.one_node"
@@ -18,14 +18,6 @@ pytest.register_assert_rewrite(
 pytest_plugins = ["tests.allowed_skips", "tests.sim.plugin"]
 
 CHECKOUT = Path(__file__).resolve().parent.parent
-
-SYSTEM_FILES = {
-    "backup_job", "backup_proof", "backup_run", "dnf_and_zypper", "drbd_check_remedies", "drill_rules", "drill_space",
-    "floating_ip_drills", "import_boots", "import_conversion", "import_sources", "link_frames", "lost_storage",
-    "movability", "nsupdate_hook", "other_systems", "page_programs", "shipped_logs", "sites_and_rooms", "stalled_ceph",
-    "status_generated", "xstate",
-}  # fmt: skip
-"""The files of tests/contract that need root, daemons or a lab's image. So does the fixture of backups, workplace."""
 
 # ./dev test installs Debian's, which fits Debian's browser. A file that is named is collected all the same.
 WITH_SELENIUM = ["lab/test_cockpit*.py", "unit/test_manual_search.py"]
@@ -62,9 +54,9 @@ def pytest_cmdline_main(config):
 
 
 def pytest_ignore_collect(collection_path, config):
-    """Spare the quick run the folders without quick tests."""
+    """Spare the quick run the folders without quick tests: some can only be imported with Debian's libraries."""
     folders = [CHECKOUT / folder for folder in ("tests/lab", *SYSTEM_FOLDERS)]
-    return True if config.option.markexpr == "quick" and collection_path in folders else None
+    return True if config.option.markexpr.startswith("quick") and collection_path in folders else None
 
 
 @pytest.fixture(scope="session")
@@ -93,10 +85,9 @@ def pytest_collection_modifyitems(items):
     for item in items:
         if "warm_pcs" in item.fixturenames:
             item.add_marker(pytest.mark.in_node)
-        if item.get_closest_marker("in_node") and not item.nodeid.startswith(IN_A_NODE):
-            raise pytest.UsageError(f"{item.nodeid}: no node would run it (add its file to IN_A_NODE)")
-        is_listed = item.path.parent.name == "contract" and item.path.stem.removeprefix("test_") in SYSTEM_FILES
-        if is_listed or item.nodeid.startswith(SYSTEM_FOLDERS) or "workplace" in item.fixturenames:
+        if item.get_closest_marker("in_node") and not item.get_closest_marker("pacemaker_tools"):
+            raise pytest.UsageError(f"{item.nodeid}: no node would run it (give its file the mark pacemaker_tools)")
+        if item.nodeid.startswith(SYSTEM_FOLDERS) or "workplace" in item.fixturenames:
             item.add_marker(pytest.mark.system)
         if tiers.is_quick(item.nodeid, {mark.name for mark in item.iter_markers()}):
             item.add_marker(pytest.mark.quick)

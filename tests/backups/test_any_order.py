@@ -12,6 +12,14 @@ from kvmha.actions.backup_store import store
 from tests.backups.guest import DAY, MIB, format_of
 from tests.zoo.animals import FOLDER
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/tools/restic/",
+)
+
 
 class Life:
     """Each public method is one step."""

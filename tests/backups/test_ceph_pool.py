@@ -19,6 +19,16 @@ from tests.backups.ceph_pool import make_disk, open_storage, plan_disk, read_ima
 from tests.backups.guest import MIB
 from tests.backups.snapshot_commands import SnapshotCommands
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/actions/pools/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/features/snapshots/",
+    "kvmha/tools/restic/",
+)
+
 ZEROS = bytes(MIB)
 
 

@@ -13,7 +13,18 @@ from tests.backups import ceph_pool
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import DESCRIPTION, Pacemaker
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(1800),
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/",
+        "kvmha/actions/guest_data/",
+        "kvmha/features/backup/",
+        "kvmha/features/guests/",
+        "kvmha/features/restore/",
+        "kvmha/tools/restic/",
+    ),
+]
 
 OLD_ID = "0123456789abcdef0123456789abcdef"
 

@@ -10,6 +10,14 @@ from kvmha.tools.pacemaker import cib
 from tests.backups.guest import DAY
 from tests.zoo.animals import FOLDER
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/tools/restic/",
+)
+
 
 def read_state(guest):
     """Return what a command could change. A lock of restic's that has come and gone does not count."""

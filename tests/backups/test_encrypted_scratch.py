@@ -27,7 +27,16 @@ KEY = "--object secret,id=key,data=example"
 MARKER = b"\x5a" * 4096
 SCRATCH = "/var/lib/libvirt/qemu/*/*.scratch"
 
-pytestmark = pytest.mark.parametrize("is_encrypted", [True, False], ids=["encrypted", "plain"])
+pytestmark = [
+    pytest.mark.parametrize("is_encrypted", [True, False], ids=["encrypted", "plain"]),
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/",
+        "kvmha/actions/guest_data/",
+        "kvmha/features/backup/",
+        "kvmha/features/restore/",
+        "kvmha/tools/restic/",
+    ),
+]
 
 
 @pytest.fixture

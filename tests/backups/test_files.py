@@ -17,7 +17,17 @@ from tests.zoo.animals import FOLDER
 
 guestfs = pytest.importorskip("guestfs", reason="python3-guestfs is not installed")
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(1800),
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/",
+        "kvmha/actions/guest_data/",
+        "kvmha/features/backup/",
+        "kvmha/features/restore/",
+        "kvmha/tools/restic/",
+    ),
+]
 
 FSTAB = "/dev/vg/root / ext4 defaults 0 1\n/dev/sda2 /var xfs defaults 0 2\n/dev/sdz1 /left-out ext4 defaults 0 2\n"
 

@@ -11,6 +11,15 @@ from tests.backups.guest import MIB
 from tests.backups.snapshot_commands import SnapshotCommands
 from tests.zoo.animals import FOLDER
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/features/snapshots/",
+    "kvmha/tools/restic/",
+)
+
 
 @pytest.fixture
 def snapshot(guest, monkeypatch):

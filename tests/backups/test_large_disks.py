@@ -20,7 +20,16 @@ from tests.backups.guest import UUID, format_of
 from tests.large_disks import MARK, PLACES, SIZE, format_writes, make_marks, read_marks
 from tests.zoo.animals import FOLDER
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/",
+        "kvmha/actions/guest_data/",
+        "kvmha/features/backup/",
+        "kvmha/features/restore/",
+        "kvmha/tools/restic/",
+    ),
+]
 
 FIRST = make_marks(1)
 

@@ -29,7 +29,17 @@ from tests.lab.small_guests import TPM
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import ADDRESS, DESCRIPTION, Pacemaker, loop_device
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [
+    pytest.mark.timeout(300),
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/",
+        "kvmha/actions/guest_data/",
+        "kvmha/features/backup/",
+        "kvmha/features/restore/",
+        "kvmha/features/site/",
+        "kvmha/tools/restic/",
+    ),
+]
 
 NOTE = "site:lyon"
 

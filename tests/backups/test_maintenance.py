@@ -15,6 +15,14 @@ from tests.backups.guest import DAY, MIB
 from tests.conftest import CHECKOUT
 from tests.zoo.animals import FOLDER
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/tools/restic/",
+)
+
 RESTIC = f"restic -r {FOLDER}/repository -p password --no-cache"
 
 

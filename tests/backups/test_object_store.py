@@ -18,7 +18,16 @@ from tests.lab import typed_page
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import ADDRESS
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/",
+        "kvmha/actions/guest_data/",
+        "kvmha/features/backup/",
+        "kvmha/features/restore/",
+        "kvmha/tools/restic/",
+    ),
+]
 
 PAGE = typed_page.section(
     (CHECKOUT / "docs/between-sites.md").read_text(), "Ceph's object store as the second repository"

@@ -30,6 +30,15 @@ from tests.lab import small_guests
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import DESCRIPTION, Pacemaker
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_config/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/tools/restic/",
+)
+
 POOLS = f"pools: [{{name: one, folder: {FOLDER}/one}}, {{name: two, folder: {FOLDER}/two}}]\n"
 
 CARD = "<interface type='bridge'><source bridge='br0'/><model type='virtio'/><rom enabled='no'/></interface>"

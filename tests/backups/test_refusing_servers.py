@@ -19,7 +19,16 @@ from kvmha.tools.restic import RepositoryDamagedError, RepositoryLockedError, Re
 from kvmha.tools.restic.process import WATCH_INTERVAL
 from tests.backup_workplace import MIB, Workplace, missing_parts
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [
+    pytest.mark.timeout(240),
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/",
+        "kvmha/actions/guest_data/",
+        "kvmha/features/backup/",
+        "kvmha/features/restore/",
+        "kvmha/tools/restic/",
+    ),
+]
 
 SILENT = 0
 SLOW = 1

@@ -13,6 +13,15 @@ from kvmha.policy import backup_records
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.zoo.animals import FOLDER
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/guests/",
+    "kvmha/features/restore/",
+    "kvmha/tools/restic/",
+)
+
 
 def test_backups_until_the_rename_have_the_new_name_and_later_ones_are_of_another_guest(guest):
     node = guest.node

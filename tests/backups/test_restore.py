@@ -15,6 +15,14 @@ from tests.conftest import CHECKOUT
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import loop_device
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/tools/restic/",
+)
+
 IN_PLACE = "restore web1 --confirm web1"
 
 

@@ -14,6 +14,14 @@ from tests.backups.guest import DAY
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import loop_device
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/tools/restic/",
+)
+
 # MiB of data in an image; a piece that was written, two that have their turn, and the files.
 ALL = 48
 LITTLE = 13

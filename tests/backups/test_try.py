@@ -22,6 +22,15 @@ from tests.backups.linux_guests import SYSTEM_MIB, after_answer_of, back_up, fin
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import ADDRESS
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/actions/sandbox/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/tools/restic/",
+)
+
 ALONE = f"--repository {FOLDER}/repository --password-file {FOLDER}/password"
 
 STAYS = "the copies stay for"

@@ -13,6 +13,15 @@ from tests.backups.snapshot_commands import SnapshotCommands
 from tests.backups.test_maintenance import largest_pack
 from tests.zoo.animals import FOLDER
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+    "kvmha/features/snapshots/",
+    "kvmha/tools/restic/",
+)
+
 RESTORE = "restore web1 --confirm web1"
 
 

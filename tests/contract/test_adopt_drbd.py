@@ -10,6 +10,8 @@ from kvmha.features.adopt import adopt_plan
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, crm_simulate
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 
 NAMES = frozenset({"drbd_resource", "drbdconf", "adjust_master_score", "wfc_timeout", "config"})

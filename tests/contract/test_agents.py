@@ -86,6 +86,7 @@ def test_every_parameter_of_a_guest_has_a_wrong_value_here(checkout):
 
 
 @pytest.mark.parametrize("name", WRONG_GUEST)
+@pytest.mark.in_turns
 def test_each_wrong_parameter_of_a_guest_is_named_with_its_value(name):
     good = {} if name == "config" else {"config": "/x"}
     done = run("VirtualDomain", "validate-all", {**good, name: WRONG_GUEST[name]})

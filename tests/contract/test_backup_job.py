@@ -18,6 +18,11 @@ from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.qemu import qemu_img, qemu_process
 from tests import private_libvirt
 
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/actions/guest_data/", "kvmha/features/backup/"),
+]
+
 MIB = 1 << 20
 PART = 65536
 

@@ -29,6 +29,13 @@ from kvmha.tools.qemu import qemu_memory
 from tests import backup_workplace, private_libvirt
 from tests.backup_workplace import Workplace, leftovers
 
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/", "kvmha/actions/guest_data/", "kvmha/actions/sandbox/", "kvmha/features/backup/"
+    ),
+]
+
 WRITER = bytes.fromhex(
     "31c0 8ed8 8ec0 fb"  # ds = es = 0, interrupts on
     "b80103 bb007c b90200 ba8000 cd13"  # write this sector to the second one (int 13h, ah=3)

@@ -16,6 +16,11 @@ from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
 from tests import private_libvirt
 
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/actions/guest_data/", "kvmha/features/backup/"),
+]
+
 MIB = 1 << 20
 
 CIB = """\

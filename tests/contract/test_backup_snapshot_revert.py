@@ -12,7 +12,10 @@ from kvmha.resources.virtual_domain import libvirt_hook
 from tests import private_libvirt
 from tests.contract.test_backup_job import HOST, PART, base_of, bitmaps, read
 
-pytestmark = pytest.mark.system
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/actions/guest_data/", "kvmha/features/backup/"),
+]
 
 CHECKOUT = Path(__file__).parents[2]
 

@@ -34,6 +34,8 @@ from tests.unit.cluster.check.breaks_fencing import option, prop
 from tests.unit.cluster.check.breaks_workload import cib, monitor
 from tests.unit.cluster.check.examples import Change
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 BREAKS = {**breaks_ring.BREAKS, **breaks_fencing.BREAKS, **breaks_workload.BREAKS}
 
@@ -146,6 +148,7 @@ def without_reloads(example: str, commands: tuple[str, ...], text: str) -> str:
     return cib_tools.format_tree(root)
 
 
+@pytest.mark.in_turns
 def test_no_rule_has_a_command_that_is_not_run_here(checkout):
     """Each text in the rules that begins with pcs, its variables being anything, is one that a case above runs."""
     run = [command for name in CASES for command in offered(name)]

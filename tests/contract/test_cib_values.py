@@ -11,6 +11,8 @@ import pytest
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.tools.pacemaker import cib
 
+pytestmark = pytest.mark.pacemaker_tools
+
 NUMBERS = ("0", "5", "1.5", "1.5.5", " 3", "010", "-1", "", "x")
 UNITS = ("", "s", "sec", "seconds", "S", "ms", "MSEC", "us", "m", "min", "minutes", "M", "months", "h", "hr", "d", "x")
 TIMES = (

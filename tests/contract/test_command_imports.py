@@ -48,6 +48,7 @@ def test_the_command_itself_loads_no_verb(checkout, word):
 
 
 @pytest.mark.parametrize("verb", VERBS)
+@pytest.mark.in_turns
 def test_the_help_of_a_verb_does_not_load_what_the_verb_works_with(checkout, verb):
     code, modules = modules_of(checkout, verb, "--help")
     assert code == 0

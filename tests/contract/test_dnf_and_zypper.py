@@ -12,10 +12,13 @@ from kvmha.features.update.node_packages import query_installed, query_left_out,
 from kvmha.host import Completed, Host
 from kvmha.tools.packages import apt, dnf, zypper
 
-pytestmark = pytest.mark.skipif(
-    not all(map(shutil.which, ("dnf", "zypper", "rpmbuild", "createrepo_c"))),
-    reason="needs dnf, zypper and rpm's tools",
-)
+pytestmark = [
+    pytest.mark.skipif(
+        not all(map(shutil.which, ("dnf", "zypper", "rpmbuild", "createrepo_c"))),
+        reason="needs dnf, zypper and rpm's tools",
+    ),
+    pytest.mark.system,
+]
 
 SPEC = "Name: {}\nVersion: {}\nRelease: 1\nSummary: x\nLicense: MIT\nBuildArch: noarch\n{}\n%description\nx\n%files\n"
 

@@ -20,6 +20,8 @@ from tests.unit.cluster.check.test_drbd_configuration import (
     resource,
 )
 
+pytestmark = pytest.mark.system
+
 HOST = Host()
 MODULES = {"8.4": "8.4.11", "9": "9.1.0"}
 

@@ -15,6 +15,8 @@ from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, promotion_constraints
 from kvmha.tools.pacemaker.cib import editor, move_constraint
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 
 CIB = """\

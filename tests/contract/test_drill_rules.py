@@ -12,9 +12,12 @@ from kvmha.host import Host
 from tests.contract.namespaces import PYTHON, Machine, Switch
 from tests.unit.features.drill.faults.test_node_fault import Node, fault, furnish
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or Host().which("nft") is None, reason="needs root and nft(8) for machines of its own"
-)
+pytestmark = [
+    pytest.mark.skipif(
+        os.geteuid() != 0 or Host().which("nft") is None, reason="needs root and nft(8) for machines of its own"
+    ),
+    pytest.mark.system,
+]
 
 PEER = 11
 NODE = 12

@@ -11,9 +11,13 @@ from kvmha.host import Host
 
 HOST = Host()
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or HOST.which("unshare") is None, reason="needs root and unshare(1) for a file system of its own"
-)
+pytestmark = [
+    pytest.mark.skipif(
+        os.geteuid() != 0 or HOST.which("unshare") is None,
+        reason="needs root and unshare(1) for a file system of its own",
+    ),
+    pytest.mark.system,
+]
 
 MOUNTED = """\
 free() { df --output=avail --block-size=1M "$1" | tail -1; }

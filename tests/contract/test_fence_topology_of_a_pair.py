@@ -13,6 +13,8 @@ from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, crm_simulate, crm_verify
 from kvmha.tools.pacemaker.cib import fence_delay
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 
 STATE = """\

@@ -15,10 +15,14 @@ import pytest
 
 from tests.contract.namespaces import CHECKOUT, PYTHON, Machine, Switch, kernel_has, kernel_tracks
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or not shutil.which("ip") or not shutil.which("unshare") or not os.access(PYTHON, os.X_OK),
-    reason="needs root, ip(8), unshare(1) and the system's Python for machines of its own",
-)
+pytestmark = [
+    pytest.mark.skipif(
+        os.geteuid() != 0 or not shutil.which("ip") or not shutil.which("unshare") or not os.access(PYTHON, os.X_OK),
+        reason="needs root, ip(8), unshare(1) and the system's Python for machines of its own",
+    ),
+    pytest.mark.system,
+    pytest.mark.covers("kvmha/resources/floating_ip/"),
+]
 V4 = "10.77.0.100"
 V6 = "2001:db8::100"
 both = pytest.mark.parametrize("ip", [V4, V6], ids=["v4", "v6"])

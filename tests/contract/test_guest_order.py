@@ -13,6 +13,8 @@ from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import shutdown_hold
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 
 DESCRIPTION = """\

@@ -17,7 +17,7 @@ from kvmha.tools.qemu import qemu_process
 from tests import private_libvirt
 from tests.zoo.animals import OPEN_VSWITCH
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/tools/network/")]
 
 HOST = Host()
 

@@ -16,6 +16,8 @@ from kvmha.tools.libvirt import domain_log
 from kvmha.tools.qemu import qemu_process
 from tests import private_libvirt
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/")
+
 DOMAIN = """\
 <domain type='qemu'>
   <name>{guest.name}</name><uuid>{guest.uuid}</uuid><memory unit='MiB'>256</memory>

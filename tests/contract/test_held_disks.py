@@ -12,6 +12,8 @@ from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import difference, editor, merge, resource_name
 from tests.contract.test_drbd_constraints import HOST, STATE, Cluster, _tools  # noqa: F401
 
+pytestmark = pytest.mark.pacemaker_tools
+
 NODE = "  - {{name: n{0}, addresses: [10.77.0.1{0}], {1} fencing: {{agent: fence_ipmilan}}}}\n"
 
 TO_N2 = '<rsc_location id="to-n2" rsc="db1" node="n2" score="INFINITY"/>'

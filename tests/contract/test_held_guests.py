@@ -10,6 +10,8 @@ from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import move_constraint
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 LATER = 2_000_000_000
 LONG_AGO = 1_500_000_000

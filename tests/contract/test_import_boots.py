@@ -15,6 +15,8 @@ from tests.boot_disks import BIOS_BOOT, LINUX, bios_code, bios_disk, data_disk, 
 from tests.foreign_guests import CONF, OVF, VIRTUALBOX, to_vmdk
 from tests.zoo.conftest import node  # noqa: F401
 
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/features/imports/")]
+
 slow = pytest.mark.slow(
     rare="tests/unit/features/imports/test_boot.py has the choice; an ordinary test boots each firmware once"
 )

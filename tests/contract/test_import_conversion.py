@@ -18,6 +18,8 @@ from tests.foreign_guests import VMX, qemu_img
 from tests.lab import installed_debian
 from tests.private_libvirt import PrivateLibvirt
 
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/features/imports/")]
+
 NETWORK = "ip link set lo up; ip link add br0 up type bridge; ip address add 10.77.0.1/24 dev br0"
 
 

@@ -23,6 +23,8 @@ from kvmha.tools.proxmox import commands, firmware_volumes
 from kvmha.tools.qemu.qemu_block import BlockAccess
 from tests.foreign_guests import CONF, OVF, VMX, format_manifest, qemu_img, to_vmdk, write_ova, write_raw
 
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/features/imports/")]
+
 MIB = 1 << 20
 
 SMALL_OVF = OVF.replace(

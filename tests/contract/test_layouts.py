@@ -109,6 +109,7 @@ def list_protected(cib, nodes):
 
 @pytest.mark.parametrize("is_adopted", [False, True], ids=["shell", "adopted"])
 @pytest.mark.parametrize("name", LAYOUTS)
+@pytest.mark.in_turns
 def test_a_healthy_layout_raises_no_alarm(name, is_adopted, tmp_path, capsys):
     cib = settled(name, is_adopted)
     # Its second guest could migrate, and does not.

@@ -9,10 +9,13 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or not shutil.which("ip") or not shutil.which("unshare"),
-    reason="needs root, ip(8) and unshare(1) for a network namespace of its own",
-)
+pytestmark = [
+    pytest.mark.skipif(
+        os.geteuid() != 0 or not shutil.which("ip") or not shutil.which("unshare"),
+        reason="needs root, ip(8) and unshare(1) for a network namespace of its own",
+    ),
+    pytest.mark.system,
+]
 
 UP = 'ip link add here type veth peer name there && ip link set here up && ip link set there up && exec "$@"'
 

@@ -11,6 +11,8 @@ import pytest
 
 from tests import silent_file_system
 
+pytestmark = pytest.mark.system
+
 LOOK = """\
 import json, sys
 from kvmha.cluster.state.host_storage import gather_guest_disks, read_definitions

@@ -14,6 +14,8 @@ from kvmha.resources.floating_ip import FloatingIP
 from kvmha.resources.virtual_domain import VirtualDomain
 from tests.contract.namespaces import PYTHON
 
+pytestmark = pytest.mark.pacemaker_tools
+
 AGENTS = {"VirtualDomain": VirtualDomain, "FloatingIP": FloatingIP, "DRBD": DRBD}
 
 # The schemas are not ours to ship. They come with the packages of Debian: on this machine, or in an image of the lab.

@@ -15,7 +15,7 @@ from kvmha.tools.drbd.metadata_dump import BITMAP_OFFSET, BITMAP_RATIO, MOST_PAR
 MINOR = 150
 GENERATION = "66389A5C7B517562"
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/actions/pools/")]
 
 
 def run(*argv, given=""):

@@ -7,6 +7,8 @@ import pytest
 from kvmha.host import Host
 from kvmha.tools.domain.devices import IMMOVABLE_FORMATS
 
+pytestmark = pytest.mark.system
+
 HOST = Host()
 QEMU = "qemu-system-x86_64"
 ARGV = (

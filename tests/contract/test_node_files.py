@@ -18,7 +18,7 @@ from tests.cluster_templates import TEMPLATES
 
 HOST = Host()
 
-pytestmark = pytest.mark.in_node
+pytestmark = [pytest.mark.in_node, pytest.mark.pacemaker_tools]
 
 
 def need(*programs: str) -> None:

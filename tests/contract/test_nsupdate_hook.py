@@ -16,7 +16,7 @@ from tests.conftest import CHECKOUT
 from tests.lab import typed_page
 from tests.zoo.one_node import ADDRESS, one_node
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.system, pytest.mark.covers("kvmha/features/site/")]
 
 PAGE = typed_page.section((CHECKOUT / "docs/between-sites.md").read_text(), "Addresses in DNS")
 SERVER, LIST = re.findall(r"^```\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

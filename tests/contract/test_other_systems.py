@@ -24,7 +24,11 @@ from kvmha.tools.proxmox import guest_conf
 from kvmha.tools.qemu import qemu_devices
 from tests.unit.features.apply.test_host_checks import POOL, describe
 
-pytestmark = pytest.mark.slow(rare="starts daemons that only other systems have")
+pytestmark = [
+    pytest.mark.slow(rare="starts daemons that only other systems have"),
+    pytest.mark.system,
+    pytest.mark.covers("kvmha/features/apply/", "packaging/firewalld/"),
+]
 
 # /sys is read-only, so that no daemon waits for udev.
 HOST = """\

@@ -15,7 +15,10 @@ import pytest
 
 import kvmha
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.covers("packaging/", "packaging/firewalld/", "packaging/manual/", "packaging/selinux/"),
+]
 
 TIMEOUT_S = 600.0
 

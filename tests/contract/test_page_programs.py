@@ -19,6 +19,8 @@ from tests import private_libvirt
 from tests.conftest import CHECKOUT
 from tests.unit.fixed_cib import CLUSTER
 
+pytestmark = [pytest.mark.system, pytest.mark.covers("cockpit/")]
+
 PROGRAMS = "/usr/libexec/cockpit-kvmha"
 UUID = "5a1c0000-0000-4000-8000-000000000001"
 

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kvmha.cluster.description import pcs_commands
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
+
+pytestmark = pytest.mark.pacemaker_tools
 
 HOST = Host()
 DEVICE = """<primitive id="f1" class="stonith" type="fence_ipmilan"><instance_attributes id="f1-i">

@@ -11,6 +11,8 @@ from kvmha.policy.migration_preflight import SchedulerPlacement
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.contract.test_held_guests import HISTORY, cluster, operation
 
+pytestmark = pytest.mark.pacemaker_tools
+
 SHOWN = """\
 <pacemaker-result><summary><current_dc present="true" with_quorum="true"/></summary><nodes>
 <node name="n1" online="true"/><node name="n2" online="true"/></nodes><resources>

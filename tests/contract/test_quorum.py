@@ -12,6 +12,8 @@ from kvmha.host import Host
 from kvmha.policy import quorum
 from tests import policy_invariants
 
+pytestmark = pytest.mark.covers("kvmha/cluster/whatif/", "kvmha/policy/")
+
 HOST = Host()
 AT_ONCE = 24
 """A simulation sleeps nearly all of its time."""

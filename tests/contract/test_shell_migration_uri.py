@@ -16,6 +16,8 @@ from kvmha.ocf.env import OcfEnv
 from kvmha.resources.virtual_domain import VirtualDomain, migration_parameters
 from kvmha.resources.virtual_domain.params import PARAMS
 
+pytestmark = pytest.mark.pacemaker_tools
+
 AGENT = "/usr/lib/ocf/resource.d/heartbeat/VirtualDomain"
 SHELL = "ocf:heartbeat:VirtualDomain"
 

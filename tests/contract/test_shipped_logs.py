@@ -60,6 +60,7 @@ include(file="{0}/kvmha.conf")
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root, for namespaces"),
     pytest.mark.skipif(not os.path.exists(JOURNALD), reason="systemd-journald is not installed"),
+    pytest.mark.system,
 ]
 
 

@@ -10,6 +10,8 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import shutdown_hold, target_role
 from tests.contract.test_drbd_constraints import PROMOTABLE, PROMOTED, Cluster, _tools, ours, verified
 
+pytestmark = pytest.mark.pacemaker_tools
+
 __all__ = ["_tools"]
 
 

@@ -22,7 +22,10 @@ from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
 from tests import pacemaker
 from tests.unit.cluster.description.rooms import DEVICE, LMS, SBD_DISK, WATCHDOG, describe
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that of a lab's image, which needs root")
+pytestmark = [
+    pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that of a lab's image, which needs root"),
+    pytest.mark.system,
+]
 
 STATE = '<node_state id="{0}" uname="n{0}" in_ccm="true" crmd="online" join="member" expected="member"/>'
 BACKUP = "backup: {repository: /srv/own}"

@@ -15,7 +15,11 @@ from tests import private_libvirt
 from tests.lab import small_guests
 from tests.private_ceph import running_ceph, start_manager
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.system,
+    pytest.mark.covers("kvmha/resources/virtual_domain/", "kvmha/storage/"),
+]
 
 SECRET = "11111111-2222-3333-4444-555555555555"
 

@@ -30,7 +30,11 @@ RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"
 NODES = ("n1", "n2", "n3")
 GUESTS = ("web1", "web2", "web3")
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that of a lab's image, which needs root")
+pytestmark = [
+    pytest.mark.skipif(os.geteuid() != 0, reason="the scheduler is that of a lab's image, which needs root"),
+    pytest.mark.system,
+    pytest.mark.covers("kvmha/actions/status/", "kvmha/cluster/state/", "kvmha/policy/"),
+]
 
 MISTAKES = {
     "fencing-timeout": (lambda cluster, _guest: cluster.property("stonith-timeout", "1s"), GUESTS),

@@ -16,6 +16,8 @@ from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import difference, editor
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"
 COUNTS = {"placement-strategy": "balanced"}

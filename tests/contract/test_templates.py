@@ -16,6 +16,8 @@ from kvmha.cluster.description import cluster_yaml, configuration, render
 from kvmha.host import Host
 from tests.cluster_templates import TEMPLATES
 
+pytestmark = [pytest.mark.pacemaker_tools, pytest.mark.covers("kvmha/cluster/description/", "cluster-templates/")]
+
 HOST = Host()
 FORCED = """#!/bin/sh
 case $3.$4 in

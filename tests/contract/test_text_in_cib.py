@@ -12,6 +12,8 @@ import pytest
 from kvmha.host import Host
 from kvmha.tools.pacemaker.cib import escaping
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 LETTERS = ("ü", "€", "\u00a0", "日", "\U0001f600")
 TEXTS = [f"a{letter}b{chr(code)}c" for letter in LETTERS for code in range(32, 127)]

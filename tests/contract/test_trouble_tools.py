@@ -19,6 +19,7 @@ RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/cluster"
 pytestmark = [
     pytest.mark.system,
     pytest.mark.skipif(os.geteuid() != 0 or not Host().which("crm_report"), reason="needs root and Pacemaker's tools"),
+    pytest.mark.covers("kvmha/trace/"),
 ]
 
 NODE = """\

@@ -20,6 +20,8 @@ from tests import kvm, private_libvirt
 from tests.conftest import CHECKOUT
 from tests.fakes import FakeHost
 
+pytestmark = pytest.mark.covers("kvmha/tools/network/")
+
 PROGRAMS = ("sh", "cat", "ip", "bridge", "insmod", "mount", "bash")
 
 # The switch has the untagged network 10.0.1.0/24, and 10.0.20.0/24 in VLAN 20. The guest tries an address in each.

@@ -16,6 +16,8 @@ from kvmha.cluster.state.cluster import gather_snapshot
 from kvmha.host import Host
 from kvmha.policy import start_files
 
+pytestmark = pytest.mark.pacemaker_tools
+
 HOST = Host()
 
 STATE = """\

@@ -19,6 +19,8 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay, history_marks, kept_stopped, move_constraint, stay_constraint
 from tests.cluster_templates import TEMPLATES
 
+pytestmark = pytest.mark.pacemaker_tools
+
 GUEST = "web1"
 FENCE = "fence-n1"
 SETTINGS = move_constraint.MigrationSettings(allow_migrate="false", on_fail="block")

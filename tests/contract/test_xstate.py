@@ -10,6 +10,8 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab import xstate
 
+pytestmark = pytest.mark.system
+
 TRACER = """\
 import ctypes, os, signal
 libc = ctypes.CDLL(None, use_errno=True)

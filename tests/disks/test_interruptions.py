@@ -6,6 +6,8 @@ import pytest
 
 from tests.kills import Killed
 
+pytestmark = pytest.mark.covers("kvmha/actions/command_frame/", "kvmha/actions/pools/", "kvmha/features/guests/")
+
 MOVE = "disk move vm7 vda one"
 
 PATCH = """\

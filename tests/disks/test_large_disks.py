@@ -8,6 +8,8 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker.cib import guest_definitions
 from tests.large_disks import SIZE, format_writes, make_marks, read_marks
 
+pytestmark = pytest.mark.covers("kvmha/actions/command_frame/", "kvmha/actions/pools/", "kvmha/features/guests/")
+
 MARKS = make_marks(1)
 
 DEVICE = "/machine/peripheral/virtio-disk0/virtio-backend"

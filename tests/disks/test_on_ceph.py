@@ -19,7 +19,10 @@ from tests.private_ceph import start_manager
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import DESCRIPTION
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.covers("kvmha/actions/command_frame/", "kvmha/actions/pools/", "kvmha/features/guests/"),
+]
 
 
 @pytest.fixture

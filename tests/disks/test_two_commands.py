@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.disks.keeper import MIB, disk_xml
+
+pytestmark = pytest.mark.covers("kvmha/actions/command_frame/", "kvmha/actions/pools/", "kvmha/features/guests/")
 
 MOVE = "disk move vm7 vda one"
 RESTORE = "backup restore vm7 --confirm vm7"

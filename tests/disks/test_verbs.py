@@ -12,6 +12,8 @@ from tests.disks.keeper import MIB, RECORD, disk_xml
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import loop_device
 
+pytestmark = pytest.mark.covers("kvmha/actions/command_frame/", "kvmha/actions/pools/", "kvmha/features/guests/")
+
 
 def allocated(path):
     return os.stat(path).st_blocks * 512

@@ -7,6 +7,8 @@ import pytest
 from tests.bench import calls
 from tests.bench.calls import OURS, Call
 
+pytestmark = pytest.mark.covers("kvmha/", "kvmha/ocf/", "kvmha/resources/", "agents/")
+
 GUEST = "web3"
 NODE = "n3"
 TARGET = "n2"

@@ -17,6 +17,8 @@ from kvmha.tools.pacemaker.cib import editor
 from tests.lab.conftest import Cluster
 from tests.lab.story_lab import note_time
 
+pytestmark = pytest.mark.covers("kvmha/features/adopt/")
+
 SHELL = {"VirtualDomain": ("heartbeat", "VirtualDomain"), "FloatingIP": ("heartbeat", "IPaddr2")}
 OURS = {"VirtualDomain": "VirtualDomain", "IPaddr2": "FloatingIP"}
 

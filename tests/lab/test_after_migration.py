@@ -9,7 +9,7 @@ import pytest
 from tests.lab.guest_migration import GUEST, NODE, TARGET
 from tests.lab.story_lab import note_time
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/features/migration/")]
 
 DROP = """\
 table bridge drops {{

@@ -22,6 +22,8 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(3000),
     pytest.mark.skipif(not shutil.which("ansible-playbook"), reason="needs ansible-core"),
+    pytest.mark.alone,
+    pytest.mark.covers("packaging/ansible/"),
 ]
 
 

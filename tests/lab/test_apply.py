@@ -14,6 +14,8 @@ from kvmha.tools.pacemaker.cib import difference
 from tests.lab.fresh_cluster import HELD, YAML, assert_never_unfenced, bare_nodes
 from tests.lab.story_lab import LONG_TOKEN_MS
 
+pytestmark = pytest.mark.covers("kvmha/features/apply/")
+
 TRIAL = "-kvmha-trial"
 
 

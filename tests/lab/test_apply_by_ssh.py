@@ -7,7 +7,7 @@ import pytest
 from tests.lab.fresh_cluster import assert_never_unfenced, bare_nodes
 from tests.lab.story_lab import LONG_TOKEN_MS
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/features/apply/", "kvmha/nodes/")]
 
 ADMIT = """\
 set -e

@@ -6,7 +6,10 @@ import pytest
 
 from kvmha.tools.systemd.background import SLICE
 
-pytestmark = pytest.mark.slow(rare="control groups and conditions of a real systemd")
+pytestmark = [
+    pytest.mark.slow(rare="control groups and conditions of a real systemd"),
+    pytest.mark.covers("kvmha/features/power/"),
+]
 
 BY_HAND = """\
 from kvmha.host import Host

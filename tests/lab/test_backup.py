@@ -15,6 +15,14 @@ from tests.lab.guest_migration import GUEST, NODE, TARGET, begin_move, call, sta
 from tests.lab.shared_folder import share
 from tests.lab.story_lab import note_time
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_data/",
+    "kvmha/actions/sandbox/",
+    "kvmha/features/backup/",
+    "kvmha/features/restore/",
+)
+
 STORAGE = "/srv/shared"
 CONFIG = f"{STORAGE}/{GUEST}.xml"
 DISK = f"{STORAGE}/{GUEST}.qcow2"

@@ -28,7 +28,13 @@ FOLDER = "/srv/kvmha-test"
 FIRST, OFFSITE = (f"sftp:root@{SERVER}:{FOLDER}/{name}" for name in ("first", "offsite"))
 SECTORS = 64 * 2048
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3000)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(3000),
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/", "kvmha/actions/guest_data/", "kvmha/actions/sandbox/", "kvmha/features/backup/"
+    ),
+]
 
 
 class BackedUpGuest:

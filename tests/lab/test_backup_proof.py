@@ -26,7 +26,12 @@ DISK = (
 )
 PROOF = "[-]name guest=web3-proof"
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/", "kvmha/actions/guest_data/", "kvmha/actions/sandbox/", "kvmha/features/backup/"
+    ),
+]
 
 
 def write_boot_sector(cluster, code):

@@ -10,6 +10,10 @@ from kvmha.host import Host
 from tests.lab.cluster_backups import backups_of, restart_guest
 from tests.lab.conftest import Cluster
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/", "kvmha/actions/guest_data/", "kvmha/actions/sandbox/", "kvmha/features/backup/"
+)
+
 GUEST = "web3"
 NODE = "n3"
 OTHER = "n1"

@@ -11,6 +11,8 @@ from kvmha.features.migration.balance import PROPERTY
 from kvmha.nodes.lock import LOCK_FILE
 from tests.lab.guest_migration import hear
 
+pytestmark = pytest.mark.covers("kvmha/actions/admission/", "kvmha/features/migration/", "kvmha/features/reconcile/")
+
 BRIEFLY = """\
 import sys
 from kvmha.cli.main import main

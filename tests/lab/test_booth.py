@@ -16,7 +16,7 @@ from tests.lab import small_guests, typed_page
 from tests.lab.fresh_cluster import YAML, bare_nodes
 from tests.lab.site_line import address, site_line
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.alone, pytest.mark.covers("kvmha/cluster/description/")]
 
 PAGE = typed_page.section((CHECKOUT / "docs/between-sites.md").read_text(), "booth")
 KEYGEN, GRANT, *RELEASE = re.findall(r"^ {4,}((?:booth|crm_).*)$", PAGE, re.MULTILINE)

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+pytestmark = pytest.mark.covers("kvmha/actions/command_frame/")
+
 HOLDER = """\
 import time
 from kvmha.host import Host

@@ -5,10 +5,14 @@ from __future__ import annotations
 import json
 import re
 
+import pytest
+
 from kvmha.cluster import check as lint
 from kvmha.cluster.check.rule import NODES
 from kvmha.lab.cluster_setup import NODE_FOLDER
 from tests.lab.story_lab import LONG_TOKEN_MS
+
+pytestmark = pytest.mark.covers("kvmha/cluster/check/", "kvmha/cluster/facts/")
 
 STOP_TIMEOUT = """
 id=$(cibadmin --query --xpath "//primitive[@id='web1']//op[@name='stop']" | sed -n 's/.* id="\\([^"]*\\)".*/\\1/p')

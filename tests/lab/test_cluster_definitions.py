@@ -9,6 +9,8 @@ import pytest
 from kvmha.host import Host
 from tests.lab.conftest import Cluster
 
+pytestmark = pytest.mark.covers("kvmha/actions/guest_config/", "kvmha/features/guests/")
+
 GUEST = "web3"
 NODE = "n3"
 FILE = f"/etc/kvmha/guests/{GUEST}.xml"

@@ -11,6 +11,8 @@ from kvmha.policy import disk_places
 from tests.lab import small_guests
 from tests.lab.new_guests import QUICK, kvmha, remove_guests
 
+pytestmark = pytest.mark.covers("kvmha/features/reconcile/")
+
 NAME = "new1"
 FILE = "/root/new1.xml"
 DISK = "/var/lib/libvirt/images/new1.qcow2"

@@ -18,7 +18,7 @@ from tests.lab.cockpit_server import cockpit_on
 from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool, remove_guests  # noqa: F401
 from tests.lab.package_archive import Archive, served
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.timeout(1200), pytest.mark.covers("cockpit/")]
 
 slow = pytest.mark.slow
 

@@ -25,7 +25,7 @@ from tests.lab.test_cockpit import (  # noqa: F401
 
 # ruff: noqa: F811
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200), pytest.mark.covers("cockpit/")]
 
 COLLEAGUE = ("systemd-run", "--collect", "--setenv=SUDO_USER=bob", "--unit=colleague", "sh", "-c")
 VISIT = "sleep 600 | script --quiet --command 'kvmha guest console web2 {}' /dev/null"

@@ -26,7 +26,7 @@ from tests.lab.test_cockpit import (  # noqa: F401
 
 # ruff: noqa: F811
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200), pytest.mark.covers("cockpit/")]
 
 PROMISED_S = 5.0
 

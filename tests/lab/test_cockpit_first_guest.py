@@ -23,7 +23,7 @@ from tests.zoo.animals import OPEN_VSWITCH
 
 # ruff: noqa: F811
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800), pytest.mark.covers("cockpit/")]
 
 SECTIONS = f"""\
 pools:

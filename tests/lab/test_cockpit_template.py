@@ -11,7 +11,11 @@ from tests.lab.test_cockpit import LIT_PIXELS, address, choose, page, visitor, w
 
 # ruff: noqa: F811
 
-pytestmark = [pytest.mark.slow(rare="six boots of an emulated Debian"), pytest.mark.timeout(5400)]
+pytestmark = [
+    pytest.mark.slow(rare="six boots of an emulated Debian"),
+    pytest.mark.timeout(5400),
+    pytest.mark.covers("kvmha/features/guests/", "cockpit/"),
+]
 
 BOOT_LIMIT_S = 1200
 

@@ -26,6 +26,8 @@ from tests.lab.conftest import Cluster
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab, note_time
 from tests.lab.test_shutdown import begin, ignore_power_button
 
+pytestmark = pytest.mark.covers("kvmha/alert/", "kvmha/features/power/")
+
 RUNS = int(os.environ.get("KVMHA_TEST_BLACKOUTS", "20"))
 
 BOOT_S = 6

@@ -9,6 +9,8 @@ from tests.lab.drbd.writer import in_network
 from tests.lab.node_packages import unpack_packages
 from tests.lab.test_getting_started import log
 
+pytestmark = pytest.mark.covers("kvmha/cluster/description/")
+
 __all__ = ["log"]
 
 # A node is a container itself: it has no overlays and no cgroups to give.

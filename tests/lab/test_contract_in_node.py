@@ -8,7 +8,11 @@ import shutil
 
 import pytest
 
-from tests.runner.plans import IN_A_NODE
+from tests.runner.marks import list_marked
+
+pytestmark = pytest.mark.covers(
+    "kvmha/cluster/check/", "kvmha/cluster/description/", "kvmha/tools/", "kvmha/tools/network/", "cluster-templates/"
+)
 
 PYTEST = ("pytest", "_pytest", "py", "pluggy", "iniconfig", "packaging", "pygments", "pytest_timeout")
 """What pytest consists of; all of it is Python alone, and so runs with the node's interpreter."""
@@ -23,7 +27,7 @@ TIMEOUT_S = 1800
 """For all of them together, on a machine that has other work: nothing hangs, as each test has its own in the node."""
 
 REMEDIES = "tests/contract/test_check_remedies.py"
-NEEDED = tuple(path for path in IN_A_NODE if path != REMEDIES)
+NEEDED = tuple(path for path in list_marked("pacemaker_tools") if path != REMEDIES)
 
 
 def copy_into(root: str, checkout: str) -> None:

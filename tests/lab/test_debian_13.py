@@ -20,7 +20,12 @@ from tests.lab.test_guest_import import FROM_PROXMOX, configure, old_host  # noq
 from tests.lab.test_health import assert_remark_reaches_people
 from tests.runner.plans import OWN_PROCESSES
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(TIMEOUT_S + 900)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(TIMEOUT_S + 900),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/lab/", "kvmha/tools/", "kvmha/tools/network/"),
+]
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,12 @@ from tests.lab.shared_folder import share
 from tests.lab.story_lab import StoryLab
 from tests.lab.test_getting_started import read_description, read_section, run
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(5400)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(5400),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/features/restore/"),
+]
 
 POOL = "/srv/pool"
 NAS = "/mnt/nas"

@@ -14,6 +14,8 @@ from kvmha.lab.guest_service import RECORD, record
 from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool, read_disks, run_killed  # noqa: F401
 from tests.lab.small_guests import uuid_of
 
+pytestmark = pytest.mark.covers("kvmha/features/guests/")
+
 ADDRESS = "10.77.0.98"
 OWN = f"{FOLDER}/own.img"
 

@@ -18,6 +18,8 @@ from kvmha.record import plain
 from tests import browser
 from tests.lab.story_lab import note_time
 
+pytestmark = pytest.mark.covers("kvmha/cluster/downtime/", "kvmha/features/drill/")
+
 RUNNER, TARGET = "n1", "n2"
 LIMIT = 400
 

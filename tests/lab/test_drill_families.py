@@ -12,6 +12,8 @@ from kvmha.features.drill import catalogue, faults
 from kvmha.tools.pacemaker.cib import move_constraint
 from tests.lab.test_drill import GATES, RUNNER, TARGET, drill, fencing_tried
 
+pytestmark = pytest.mark.covers("kvmha/features/drill/")
+
 __all__ = ["drill", "fencing_tried"]
 
 SMALL = "/var/lib/pacemaker/pengine"

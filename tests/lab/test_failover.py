@@ -8,6 +8,8 @@ from kvmha.alert import power_on
 from kvmha.lab.demo import Demo
 from kvmha.lab.process_watch import ProcessWatch
 
+pytestmark = pytest.mark.covers("kvmha/lab/", "kvmha/resources/", "cluster-templates/")
+
 
 @pytest.mark.slow(rare="the lab's demo, which no cluster in use runs; the drill's story has the same power cut")
 def test_everything_comes_back_after_a_power_cut_and_no_guest_ever_runs_twice(cluster):

@@ -12,6 +12,8 @@ from tests.lab.cluster_backups import backups_of
 from tests.lab.drbd import tpm
 from tests.lab.shared_folder import share
 
+pytestmark = pytest.mark.covers("kvmha/firmware/")
+
 GUEST = "web1"
 STORAGE = "/srv/firmware-test"
 CONFIG = f"{CONFIG_FOLDER}/{GUEST}.xml"

@@ -6,6 +6,8 @@ import pytest
 
 from tests.bench import address_cases
 
+pytestmark = pytest.mark.covers("kvmha/resources/floating_ip/")
+
 ADDRESS = "10.77.0.201"
 
 

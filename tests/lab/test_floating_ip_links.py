@@ -12,6 +12,8 @@ from kvmha.lab.plan import make_plan
 from tests.bench import address_cases
 from tests.lab.story_lab import StoryLab
 
+pytestmark = [pytest.mark.alone, pytest.mark.covers("kvmha/resources/floating_ip/")]
+
 # What each agent's calls answer; tests/lab/floating_ip_cases.py says how the cases go.
 WANTED = {
     "vlan on a bond": [0, 0, 190, 1, 0],

@@ -58,7 +58,7 @@ ChangeReport.step = step
 sys.exit(main(sys.argv[1:]))
 """
 
-pytestmark = pytest.mark.timeout(3000)
+pytestmark = [pytest.mark.timeout(3000), pytest.mark.alone, pytest.mark.covers("kvmha/features/apply/")]
 
 
 @pytest.fixture(scope="module")

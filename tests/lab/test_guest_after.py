@@ -12,6 +12,8 @@ from tests.lab import small_guests
 from tests.lab.story_lab import note_time
 from tests.lab.test_guest_commands import NEW, kvmha, new_definition, pids
 
+pytestmark = pytest.mark.covers("kvmha/actions/guest_config/", "kvmha/features/guests/")
+
 DB = "base1"
 APP = "app1"
 RENAMED = "base2"

@@ -11,6 +11,8 @@ from tests.lab import small_guests
 from tests.lab.new_guests import FOLDER, QUICK, kill_at_each_step, kvmha, pool, read_disks  # noqa: F401
 from tests.lab.test_guest_create import POWER_OFF_ONCE, USER_DATA
 
+pytestmark = pytest.mark.covers("kvmha/actions/guest_config/", "kvmha/features/guests/")
+
 CLONE = ("guest", "clone", "new1", "new2", QUICK)
 
 BESIDE = ("--keep-identity", "network=br0")

@@ -7,6 +7,8 @@ import re
 
 import pytest
 
+pytestmark = pytest.mark.covers("kvmha/actions/admission/", "kvmha/actions/guest_config/", "kvmha/features/guests/")
+
 NEW = "shop1"
 
 

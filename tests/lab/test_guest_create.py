@@ -14,6 +14,8 @@ from tests.lab.cloud_image import ensure_cloud_image
 from tests.lab.new_guests import FOLDER, QUICK, kill_at_each_step, kvmha, pool, read_disks, run_killed  # noqa: F401
 from tests.lab.small_guests import BOOT_SECTOR
 
+pytestmark = pytest.mark.covers("kvmha/actions/guest_config/", "kvmha/actions/images/", "kvmha/features/guests/")
+
 POWER_OFF_ONCE = bytes.fromhex(
     "31c0 8ed8 8ec0"  # ds = es = 0
     "803ef07d00 7519"  # where byte 496 of this sector is not 0, go to the end

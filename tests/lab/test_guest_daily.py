@@ -10,6 +10,8 @@ from tests.lab import small_guests
 from tests.lab.shared_folder import share
 from tests.lab.test_guest_commands import kvmha, pids
 
+pytestmark = pytest.mark.covers("kvmha/actions/guest_config/", "kvmha/cli/", "kvmha/features/guests/")
+
 NAME = "day1"
 NEW = "day2"
 FOLDER = "/srv/day"

@@ -23,6 +23,8 @@ from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool, read_disks, remove_
 from tests.lab.shared_folder import share
 from tests.lab.small_guests import BOOT_SECTOR
 
+pytestmark = pytest.mark.covers("kvmha/actions/guest_config/", "kvmha/features/guests/", "kvmha/features/imports/")
+
 OLD = "n3"
 IMAGES = "/var/lib/vz/images/101"
 GIB = 1 << 30

@@ -10,7 +10,10 @@ from kvmha.host import Host
 from tests.lab.conftest import Cluster
 from tests.lab.test_guest_commands import NEW, kvmha, new_definition, started_on
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.covers("kvmha/actions/guest_config/", "kvmha/cli/", "kvmha/features/guests/"),
+]
 
 FILE = f"/root/{NEW}.xml"
 

@@ -8,6 +8,8 @@ import pytest
 
 from kvmha.lab.guest import domain_xml
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/", "kvmha/storage/")
+
 GUEST = "web3"
 NODE = "n3"
 CONFIG = "/etc/kvmha/guests/health.xml"

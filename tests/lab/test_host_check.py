@@ -10,6 +10,8 @@ import pytest
 from tests import silent_file_system
 from tests.lab.story_lab import note_time
 
+pytestmark = pytest.mark.covers("kvmha/cluster/check/", "kvmha/cluster/state/")
+
 OF_THE_MACHINE = {"stalls", "steal"}
 """Rules about what all nodes share with the machine that the lab is on; it may well be busy."""
 

@@ -6,6 +6,8 @@ from xml.sax.saxutils import escape
 
 import pytest
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/")
+
 NODE = "n2"
 GUEST = "web2"
 FOLDER = "/srv/kvmha-test"

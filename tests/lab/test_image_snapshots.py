@@ -12,6 +12,8 @@ from tests.lab.guest_migration import GUEST, NODE, TARGET, begin_move, call, sta
 from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool  # noqa: F401
 from tests.lab.test_backup import CONFIG, DISK, STORAGE, writer  # noqa: F401
 
+pytestmark = pytest.mark.covers("kvmha/actions/guest_data/", "kvmha/features/snapshots/")
+
 IMAGE = f"{FOLDER}/new1.qcow2"
 
 

@@ -11,6 +11,8 @@ from tests import browser
 from tests.lab.story_lab import note_time
 from tests.lab.test_whatif import first, kill
 
+pytestmark = pytest.mark.covers("kvmha/cluster/downtime/", "kvmha/features/incidents/")
+
 REPORT_LIMIT = 190.0
 """Seconds from the cut to the report."""
 

@@ -6,6 +6,8 @@ import pytest
 
 from tests.lab import invariants
 
+pytestmark = pytest.mark.covers("kvmha/lab/")
+
 DROP_IN = "/run/systemd/system/kvmha-power.service.d/noise.conf"
 
 SERVICE = "[Service]\nExecCondition=\nExecStart=\nExecStart=/bin/sh /run/kvmha/noise.sh\n"

@@ -18,7 +18,12 @@ from tests.lab import package_archive, typed_page
 from tests.lab.site_line import site_line
 from tests.lab.story_lab import StoryLab
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(2400)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(2400),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/cluster/description/"),
+]
 
 PAGE = typed_page.section((CHECKOUT / "docs/between-sites.md").read_text(), "IPsec")
 (CONF,) = re.findall(r"^```\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

@@ -13,6 +13,8 @@ from kvmha.lab import nodes
 from kvmha.lab.lab import Lab, find_lab
 from kvmha.lab.plan import KERNELS, LabError, make_plan
 
+pytestmark = pytest.mark.covers("kvmha/lab/")
+
 
 @pytest.fixture
 def names():

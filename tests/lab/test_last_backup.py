@@ -10,6 +10,10 @@ from tests.lab.cluster_backups import backups_of
 from tests.lab.test_guest_commands import kvmha, pids
 from tests.lab.test_guest_daily import has_failures
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/", "kvmha/actions/guest_data/", "kvmha/actions/sandbox/", "kvmha/features/backup/"
+)
+
 NAME = "leaver1"
 DISK = "/var/lib/libvirt/images/leaver1.img"
 FOLDER = "/srv/leaver"

@@ -8,6 +8,8 @@ import pytest
 
 from tests import browser
 
+pytestmark = pytest.mark.covers("kvmha/actions/status/", "kvmha/cluster/html/", "kvmha/nodes/")
+
 RUNNER = "n1"
 
 

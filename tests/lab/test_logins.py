@@ -7,7 +7,10 @@ import pytest
 from kvmha.nodes.access import SOCKETS
 from kvmha.tools import ssh
 
-pytestmark = pytest.mark.slow(rare="connections that break; each story with a pool shares its own")
+pytestmark = [
+    pytest.mark.slow(rare="connections that break; each story with a pool shares its own"),
+    pytest.mark.covers("kvmha/nodes/"),
+]
 
 BEGIN = """\
 import os

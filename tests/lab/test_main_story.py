@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.lab import invariants
 from tests.lab.test_migrate_and_drain import GUEST, NODE, TARGET, kvmha, remains
+
+pytestmark = pytest.mark.covers("kvmha/lab/")
 
 BYSTANDER = "web1"
 

@@ -10,6 +10,8 @@ from kvmha.features.metrics.table import COLLECTORS
 from tests.lab import monitoring
 from tests.lab.story_lab import note_time
 
+pytestmark = pytest.mark.covers("kvmha/features/metrics/")
+
 FETCH = """\
 import sys, time, urllib.request
 begun = time.monotonic()

@@ -11,6 +11,8 @@ from kvmha.tools.pacemaker.cib import node_status
 from tests.lab.guest_migration import CUT, MEMORY, ORDERS, when_it_is_handed_over
 from tests.lab.node_packages import unpack_packages
 
+pytestmark = pytest.mark.covers("kvmha/features/migration/")
+
 GUEST = "web3"
 NODE = "n3"
 TARGET = "n2"

@@ -17,6 +17,8 @@ from tests.lab.guest_migration import (
     when_memory_flows,
 )
 
+pytestmark = pytest.mark.covers("kvmha/features/migration/", "kvmha/resources/virtual_domain/")
+
 GUEST = guest_migration.GUEST
 NODE = guest_migration.NODE
 TARGET = guest_migration.TARGET

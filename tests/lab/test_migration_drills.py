@@ -38,7 +38,10 @@ add chain inet cut out {{ type filter hook output priority 0; }}
 add rule inet cut out tcp sport {{ {ports} }} tcp dport 16514 drop
 """
 
-pytestmark = pytest.mark.slow(rare="a target, its libvirt or the path fails during a move, or the move needs post-copy")
+pytestmark = [
+    pytest.mark.slow(rare="a target, its libvirt or the path fails during a move, or the move needs post-copy"),
+    pytest.mark.covers("kvmha/features/migration/", "kvmha/resources/virtual_domain/"),
+]
 
 
 @pytest.fixture

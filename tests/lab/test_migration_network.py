@@ -11,6 +11,8 @@ import pytest
 from kvmha.cluster.description import cluster_yaml, render
 from tests.lab.guest_migration import GUEST, NODE, TARGET, begin_move, call, hear, log, when_memory_flows
 
+pytestmark = pytest.mark.covers("kvmha/features/migration/", "kvmha/resources/virtual_domain/")
+
 DESCRIPTION = """\
 cluster: lab
 nodes:

@@ -14,7 +14,12 @@ from tests.lab.conftest import Cluster
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 from tests.lab.test_node_shutdown import check_reboot
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(modular_libvirt.BUILD_LIMIT + 900)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(modular_libvirt.BUILD_LIMIT + 900),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/resources/virtual_domain/"),
+]
 
 
 SUITE = "bookworm"

@@ -28,6 +28,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(2000),
     pytest.mark.skipif(bool(missing_programs()), reason=f"not installed: {', '.join(missing_programs())}"),
+    pytest.mark.covers("kvmha/features/metrics/", "packaging/prometheus/"),
 ]
 
 # The node that loses its power, and the guest that it takes along.

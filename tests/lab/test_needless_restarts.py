@@ -12,6 +12,8 @@ from kvmha.tools.pacemaker.cib import node_status
 from tests.lab import small_guests
 from tests.lab.test_guest_commands import kvmha, pids
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/")
+
 SITE = "site1"
 FRONT = "front1"
 BOOKS = "books1"

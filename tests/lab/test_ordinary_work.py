@@ -15,7 +15,10 @@ from tests.lab.shared_folder import share
 from tests.lab.small_installer import make_boot_disk
 from tests.lab.story_lab import note_time
 
-pytestmark = pytest.mark.slow(rare="ordinary mishaps, each with a guest of its own; the simulation has them too")
+pytestmark = [
+    pytest.mark.slow(rare="ordinary mishaps, each with a guest of its own; the simulation has them too"),
+    pytest.mark.covers("kvmha/features/guests/", "kvmha/features/reconcile/"),
+]
 
 GUEST = "new1"
 ON_BR0 = "10.77.0.61"

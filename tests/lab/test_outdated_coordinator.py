@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
 from kvmha.tools.pacemaker import cib
+
+pytestmark = pytest.mark.covers("kvmha/features/reconcile/")
 
 
 def test_a_change_on_a_node_that_is_ahead_reaches_the_coordinator(cluster):

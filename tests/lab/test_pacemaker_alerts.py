@@ -8,6 +8,8 @@ import pytest
 
 from tests.lab.test_drill import RUNNER, TARGET, drill, fencing_tried
 
+pytestmark = pytest.mark.covers("kvmha/alert/")
+
 __all__ = ["drill", "fencing_tried"]
 
 PORT = 8099

@@ -12,7 +12,7 @@ from kvmha.lab import image, kvmha_package, overlay
 from tests.lab import image_shell
 from tests.lab.earlier_release import build_release, copy_as_next_release
 
-pytestmark = pytest.mark.slow(rare="the upgrade from 0.3.0")
+pytestmark = [pytest.mark.slow(rare="the upgrade from 0.3.0"), pytest.mark.alone, pytest.mark.covers("packaging/")]
 
 EARLIER = "0576c8a4"
 

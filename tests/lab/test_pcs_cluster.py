@@ -21,7 +21,12 @@ from tests.lab import invariants, new_hosts, node_views, small_guests
 from tests.lab.conftest import Cluster
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 
-pytestmark = [pytest.mark.slow(rare="a lab of its own, built with pcs"), pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.slow(rare="a lab of its own, built with pcs"),
+    pytest.mark.timeout(1200),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/features/adopt/"),
+]
 
 HOMES = {"vma": "n1", "vmb": "n2", "vm1": "n1"}
 """Each guest has its definition and its disk in /mnt/NAME, which is mounted from /srv/lun/NAME."""

@@ -18,7 +18,10 @@ from tests.sim import clusters, mains
 from tests.sim.tools import quorum_device
 from tests.sim.world import World
 
-pytestmark = pytest.mark.slow(rare="the votes of corosync change only with a new Debian")
+pytestmark = [
+    pytest.mark.slow(rare="the votes of corosync change only with a new Debian"),
+    pytest.mark.covers("kvmha/features/apply/", "tests/sim/tools/"),
+]
 
 NODES = ("n1", "n2")
 

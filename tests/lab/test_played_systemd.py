@@ -6,6 +6,8 @@ import pytest
 
 from tests.sim.contract import systemd_calls
 
+pytestmark = pytest.mark.covers("tests/sim/tools/")
+
 
 @pytest.mark.parametrize("name", systemd_calls.CALLS)
 def test_the_real_systemd(lab, name):

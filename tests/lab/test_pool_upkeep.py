@@ -18,6 +18,8 @@ from kvmha.tools.pacemaker.cib import pool_disks
 from tests.lab import shared_folder, small_guests
 from tests.lab.story_lab import note_time
 
+pytestmark = pytest.mark.covers("kvmha/actions/pools/")
+
 FOLDER = "/srv/upkeep"
 DESCRIPTION = "/etc/kvmha/cluster.yaml"
 

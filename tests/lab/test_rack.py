@@ -17,7 +17,12 @@ from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab, note_time
 from tests.lab.test_drill import GATES
 from tests.lab.test_survivor import whatif
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(900),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/features/drill/", "kvmha/lab/"),
+]
 
 EMPTY_OUTLET = OUTLETS[-1]
 

@@ -8,7 +8,12 @@ from kvmha.lab.plan import STRIPS_ALONE
 from tests.lab.test_rack import make_rack, watch_processes
 from tests.lab.test_survivor import HOME, set_priority, survivor
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(1800),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/cluster/whatif/", "kvmha/lab/"),
+]
 
 
 def test_in_ten_splits_of_a_pair_with_strips_the_chosen_node_survives(request):

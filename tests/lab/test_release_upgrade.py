@@ -15,7 +15,12 @@ from tests.lab.conftest import LAB, Cluster
 from tests.lab.new_hosts import open_log
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 
-pytestmark = [pytest.mark.slow(rare="a new release of Debian"), pytest.mark.timeout(3600)]
+pytestmark = [
+    pytest.mark.slow(rare="a new release of Debian"),
+    pytest.mark.timeout(3600),
+    pytest.mark.alone,
+    pytest.mark.covers("packaging/"),
+]
 
 TWO_CORES = "web2"
 REBOOT = "       n2# reboot\n"

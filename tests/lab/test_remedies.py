@@ -12,6 +12,8 @@ from tests.lab import small_guests
 from tests.lab.new_guests import QUICK, kvmha, remove_guests
 from tests.lab.test_guest_commands import pids
 
+pytestmark = pytest.mark.covers("kvmha/actions/status/", "kvmha/cli/", "kvmha/cluster/state/")
+
 
 def points(cluster, node="n1"):
     """Return the points of the status by name; none while the cluster does not answer."""

@@ -9,7 +9,10 @@ from kvmha.lab import cluster_setup, root_ssh
 from kvmha.tools.pacemaker import first_cib
 from tests.lab.fresh_cluster import bare_nodes
 
-pytestmark = pytest.mark.slow(rare="most clusters are made by kvmha cluster setup")
+pytestmark = [
+    pytest.mark.slow(rare="most clusters are made by kvmha cluster setup"),
+    pytest.mark.covers("cluster-templates/"),
+]
 
 REMOVE_CLUSTER = "systemctl stop pacemaker corosync && rm -f /var/lib/pacemaker/cib/* /etc/corosync/corosync.conf"
 

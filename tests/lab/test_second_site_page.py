@@ -18,7 +18,12 @@ from tests.lab.site_line import address, site_line
 from tests.lab.story_lab import StoryLab
 from tests.lab.test_getting_started import read_description, read_section
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(5400)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(5400),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/features/site/"),
+]
 
 NAMES = {"a": "demo", "b": "lyon"}
 OTHER = {"a": "b", "b": "a"}

@@ -18,6 +18,8 @@ from tests.lab.new_guests import QUICK, kvmha, remove_guests
 from tests.lab.test_guest_commands import pids
 from tests.lab.test_pacemaker_alerts import PORT, SINK
 
+pytestmark = pytest.mark.covers("kvmha/cli/")
+
 YAML = "/root/changed.yaml"
 
 EMULATOR = "<emulator>/usr/bin/qemu-system-x86_64</emulator>"

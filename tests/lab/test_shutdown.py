@@ -14,7 +14,7 @@ from kvmha.tools.pacemaker.cib import shutdown_hold
 from tests.lab.cluster_backups import STORE
 from tests.lab.node_packages import unpack_packages
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/features/power/")]
 
 PASSWORD = "sesame$1"
 

@@ -21,7 +21,12 @@ from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 from tests.lab.test_migrate_and_drain import INTERRUPTED
 from tests.sim.tools.elections import keep_remembered
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(1200),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/features/reconcile/"),
+]
 
 SUITE = os.environ.get("KVMHA_TEST_SUITE", "trixie")
 TIMER = "kvmha-watch.timer"

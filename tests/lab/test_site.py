@@ -8,6 +8,8 @@ import pytest
 
 from tests.lab.machine_site import GUEST, SHARED, STANDBY, line_to_machine, parse_records, two_sites
 
+pytestmark = pytest.mark.covers("kvmha/features/site/")
+
 
 @pytest.fixture(scope="module")
 def line(lab, request):

@@ -11,7 +11,12 @@ import pytest
 from tests.lab.cluster_site import YAML, two_clusters
 from tests.lab.fresh_cluster import newest
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(1200),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/features/site/"),
+]
 
 GUEST = "rec1"
 OTHER = "rec2"

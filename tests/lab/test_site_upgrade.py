@@ -14,7 +14,12 @@ from tests.lab.fresh_cluster import newest
 from tests.lab.machine_site import parse_records
 from tests.lab.shared_folder import gluster_folder
 
-pytestmark = [pytest.mark.slow(rare="the upgrade from the release before"), pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.slow(rare="the upgrade from the release before"),
+    pytest.mark.timeout(1800),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/features/site/", "packaging/"),
+]
 
 GUEST = "rec1"
 

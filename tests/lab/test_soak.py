@@ -14,7 +14,12 @@ from tests.lab.story_lab import StoryLab
 
 MINUTES = float(os.environ.get("KVMHA_SOAK_MINUTES", "30"))
 
-pytestmark = [pytest.mark.slow, pytest.mark.soak, pytest.mark.timeout(MINUTES * 60 + 900)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.soak,
+    pytest.mark.timeout(MINUTES * 60 + 900),
+    pytest.mark.covers("kvmha/cluster/description/"),
+]
 
 # Processors, memory, disk and system calls, each more than a node has; the nodes share the machine's processors, so
 # that every node is stressed by the others as well.

@@ -8,6 +8,8 @@ import pytest
 
 from kvmha.lab.process_watch import ProcessWatch
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/", "kvmha/storage/")
+
 GUEST = "web3"
 HOME = "n3"
 ELSEWHERE = "n1"

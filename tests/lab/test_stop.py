@@ -9,6 +9,8 @@ import pytest
 
 from tests.lab.story_lab import note_time
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/")
+
 GUEST = "web3"
 NODE = "n3"
 OTHER = "n2"

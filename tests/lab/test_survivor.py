@@ -13,7 +13,12 @@ from kvmha.lab.process_watch import ProcessWatch
 from tests.lab.conftest import LAB, Cluster
 from tests.lab.story_lab import StoryLab
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(900),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/cluster/whatif/"),
+]
 
 HOME = {"web1": "n1", "web2": "n2"}
 

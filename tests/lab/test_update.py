@@ -40,7 +40,7 @@ sys.exit(main())
 
 RUN_LIMIT = 1200
 
-pytestmark = pytest.mark.timeout(3000)
+pytestmark = [pytest.mark.timeout(3000), pytest.mark.covers("kvmha/features/update/")]
 
 
 @pytest.fixture(scope="module")

@@ -10,6 +10,8 @@ from kvmha.lab import kvmha_package
 from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_packages, install
 from tests.lab.test_guest_commands import NEW, new_definition, pids
 
+pytestmark = pytest.mark.covers("kvmha/", "packaging/")
+
 AGENTS = "/usr/lib/ocf/resource.d/kvmha"
 LIBRARY = "/usr/lib/python3/dist-packages/kvmha"
 

@@ -15,7 +15,11 @@ from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_as_next_
 from tests.lab.package_archive import served
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 
-pytestmark = [pytest.mark.slow(rare="the upgrade from the last release"), pytest.mark.timeout(2400)]
+pytestmark = [
+    pytest.mark.slow(rare="the upgrade from the last release"),
+    pytest.mark.timeout(2400),
+    pytest.mark.covers("kvmha/features/update/", "packaging/"),
+]
 
 SLOW_MIB_S = 3
 """At this speed a guest of the lab migrates for longer than dpkg needs to begin."""

@@ -13,7 +13,7 @@ from kvmha.lab import image, lab_libvirt, vagrant_box
 from kvmha.lab.plan import CACHE, cache_folder
 from tests.lab import vagrant_page
 
-pytestmark = [pytest.mark.slow, pytest.mark.vagrant]
+pytestmark = [pytest.mark.slow, pytest.mark.vagrant, pytest.mark.covers("kvmha/lab/", "vagrant/")]
 
 LIMIT_S = 3000
 

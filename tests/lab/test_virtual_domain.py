@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/")
+
 GUEST = "web3"
 NODE = "n3"
 DEGRADED = 190

@@ -11,6 +11,8 @@ import pytest
 from kvmha.lab.failover_observer import FailoverObserver
 from kvmha.tools.systemd import cluster_log
 
+pytestmark = pytest.mark.covers("kvmha/cluster/whatif/")
+
 RUNS = int(os.environ.get("KVMHA_WHATIF_RUNS", "10"))
 BACK_LIMIT = 180.0
 WITHIN = 0.20

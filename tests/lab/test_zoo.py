@@ -16,7 +16,7 @@ from tests.zoo.animals import ANIMALS, FOLDER, OPERATIONS, POOLS
 from tests.zoo.keeper import Keeper, clear_away, furnish
 from tests.zoo.one_node import ADDRESS, loop_device
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600), pytest.mark.covers("kvmha/resources/virtual_domain/")]
 
 GROUP_SIZE = 3
 """So many guests run at a time: all of them together keep two processors busy, and the commands starve."""

@@ -1,23 +1,23 @@
-"""Runs the stages of ./dev test, after ./dev has installed what they need, and records the result in build/."""
+"""Chooses and runs the tests of ./dev test, after ./dev has installed what they need."""
 
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import signal
 import sys
 import time
-from pathlib import Path
 
-from tests.runner import changes, parts, plans, release
+from tests import seed
+from tests.runner import at_once, changes, parts, plans, release
+from tests.runner.marks import CHECKOUT
 from tests.runner.seconds import MEASURED, format_measured
 from tests.runner.stages import Result, Run, Stage, format_summary
-from tests.seed import SEED
-
-CHECKOUT = Path(__file__).resolve().parents[2]
 
 PASSED = 0
 FAILED = 1
+BAD_INPUT = 2
 INTERRUPTED = 130
 VERDICTS = {PASSED: "passed", FAILED: "failed", INTERRUPTED: "interrupted"}
 
@@ -39,7 +39,7 @@ def choose_plans(options):
         touched = changes.select_files(changes.list_changes(CHECKOUT, options.changed), files)
         return {"changed": plans.plan_changed(files, touched)}
     if options.ci:
-        return {f"ci-seed-{SEED}": plans.plan_ci(files)}
+        return {"ci": plans.plan_ci(files)}
     return {"default": plans.plan_default()}
 
 
@@ -83,14 +83,15 @@ def run_plan(name, plan, commit, begun):
         code = PASSED if all(result.has_passed for result in run.results) else FAILED
         with MEASURED.open("a") as file:
             file.write(format_measured(result.output for result in run.results))
-    line = f"{commit or 'uncommitted'} {name} {VERDICTS[code]} in {seconds / 60:.1f} min"
+    line = f"{commit or 'uncommitted'} {name} {VERDICTS[code]} in {seconds / 60:.1f} min, {seed.VARIABLE}={seed.SEED}"
     with (CHECKOUT / "build/tests/results.txt").open("a") as file:
         print(time.strftime("%Y-%m-%dT%H:%MZ", time.gmtime()), line, file=file)
     print(f"\ndev: {line} (build/tests/results.txt)\n{format_summary(run.results, seconds)}")
     return code
 
 
-def main():
+def parse_arguments(argv):
+    """Return the options, and the words that are for pytest."""
     parser = argparse.ArgumentParser(prog="./dev test", description=__doc__, allow_abbrev=False)
     which = parser.add_mutually_exclusive_group()
     which.add_argument("--all", action="store_true")
@@ -100,11 +101,28 @@ def main():
     parser.add_argument("--part", help="N/M of --all, or the name of a part of --release")
     parser.add_argument("--list", action="store_true", help="print the stages and their files, and run nothing")
     parser.add_argument("--begun", type=float, default=time.time(), help=argparse.SUPPRESS)
-    options = parser.parse_args()
+    parser.add_argument("--quick", action="store_true")
+    parser.add_argument("--python", help="./dev has started the runner with this one")
+    parser.add_argument("--seed", help="of one random walk")
+    parser.add_argument("--vagrant", action="store_true")
+    options, words = parser.parse_known_args(argv)
+    options.is_at_once = bool(words or options.quick or options.python or options.seed or options.vagrant)
+    if options.is_at_once and (options.changed or options.ci or options.release or options.part or options.list):
+        parser.error("--changed, --ci, --release, --part and --list choose the tests themselves")
+    return options, words
+
+
+def main():
+    options, words = parse_arguments(sys.argv[1:])
+    # The copies of the checkout in which tests run cannot ask git, and a commit during the run changes nothing.
+    os.environ[seed.VARIABLE] = str(seed.SEED)
+    if options.is_at_once:
+        at_once.run(options, words)
     try:
         chosen = choose_plans(options)
     except ValueError as error:
-        parser.error(str(error))
+        print(f"./dev test: {error}", file=sys.stderr)
+        return BAD_INPUT
     if options.list:
         for name, plan in chosen.items():
             for stage in plans.list_stages(plan):

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from kvmha.lab.image import locate_image
 from tests.lab.stories import STORIES
+from tests.runner.marks import list_marked
 from tests.runner.stages import Stage
 
 ALL = "not soak and not vagrant"
@@ -39,41 +40,6 @@ OLDEST_PYTHON = "3.9"
 
 OLDEST_PYTHON_SHARE = "1000+0"
 """How many quick tests have their turn on it in a run of CI. All their files are imported."""
-
-IN_A_NODE = (
-    "tests/contract/test_aborted_migrations.py",
-    "tests/contract/test_adopt_drbd.py",
-    "tests/contract/test_check_remedies.py",
-    "tests/contract/test_cib_values.py",
-    "tests/contract/test_drbd_constraints.py",
-    "tests/contract/test_fence_topology_of_a_pair.py",
-    "tests/contract/test_guest_order.py",
-    "tests/contract/test_held_disks.py",
-    "tests/contract/test_held_guests.py",
-    "tests/contract/test_metadata.py",
-    "tests/contract/test_node_files.py",
-    "tests/contract/test_pcs_commands.py",
-    "tests/contract/test_placement_check.py",
-    "tests/contract/test_shell_migration_uri.py",
-    "tests/contract/test_shutdown_hold.py",
-    "tests/contract/test_status_stopped.py",
-    "tests/contract/test_templates.py",
-    "tests/contract/test_text_in_cib.py",
-    "tests/contract/test_whatif.py",
-    "tests/contract/test_written_cib.py",
-)
-"""The tests of Pacemaker's tools and pcs. A node of the lab runs those with the mark ``in_node``, and this machine the
-others. A node of Debian 13 runs all of them."""
-
-ALONE = tuple(
-    f"tests/lab/test_{name}.py"
-    for name in (
-        "ansible", "booth", "debian_13", "disaster", "floating_ip_links", "getting_started", "ipsec", "modular_libvirt",
-        "package_split", "pcs_cluster", "rack", "rack_splits", "release_upgrade", "second_site_page", "silence",
-        "site_clusters", "site_upgrade", "survivor",
-    )
-)  # fmt: skip
-"""Slow tests whose own labs have the templates' short token, kernels of their own, or a compiler at work."""
 
 OWN_PROCESSES = ("unshare", "--pid", "--fork", "--mount-proc", "sh", "-c", 'trap : INT; "$@"; exit', "sh")
 """A PID namespace, with sh as its init. kvmha looks for guests among all processes, and a lab has a web1 too.
@@ -111,8 +77,8 @@ def list_test_files(checkout):
 def group_files(files):
     """Return those that need no lab, those of labs that bear them at their side, and those that need the machine."""
     labless = [file for file in files if kind_of(file) in (ROOTLESS, SYSTEM)]
-    alone = [file for file in files if file in ALONE or kind_of(file) == DRBD]
-    return labless, [file for file in files if kind_of(file) == CONTAINERS and file not in ALONE], alone
+    alone = [file for file in files if file in list_marked("alone") or kind_of(file) == DRBD]
+    return labless, [file for file in files if kind_of(file) == CONTAINERS and file not in alone], alone
 
 
 def make_stages(files, marks, *, prefix="", may_be_empty=True, options=()):
@@ -143,7 +109,7 @@ def make_stages(files, marks, *, prefix="", may_be_empty=True, options=()):
 
 
 def make_quick_stage(name, *options):
-    """Return a stage of the quick tests. It names no files: some can only be imported with Debian's libraries."""
+    """Return a stage of the quick tests."""
     argv = (*LOWER_PRIORITY, "./dev", "test", *options, "-m", "quick and not in_node and not system", "--strict-skips")
     return Stage(name, argv, is_unprivileged=True)
 
@@ -175,7 +141,7 @@ def plan_ci(files):
 
     The pair runs alone: beside the rest its nodes get so little of two processors that they may fence each other.
     """
-    in_turns = [file for file in files if file not in (MAIN_STORY, *ALONE)]
+    in_turns = [file for file in files if file not in (MAIN_STORY, *list_marked("alone"))]
     shares = {}
     for kind, counts in SHARES.items():
         options = ("-p", "tests.runner.share", f"--share={counts}", "--verbose")

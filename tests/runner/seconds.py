@@ -12,8 +12,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.runner.marks import CHECKOUT
+
 TABLE = Path(__file__).with_name("seconds.txt")
-MEASURED = Path(__file__).resolve().parents[2] / "build/tests/seconds.txt"
+MEASURED = CHECKOUT / "build/tests/seconds.txt"
 
 LINE = re.compile(r"^took (\d+) s: (tests/\S+)$", re.MULTILINE)
 LEAST_S = 3
@@ -49,10 +51,10 @@ def format_measured(outputs):
 
 
 def renew(table, measured):
-    """Return the text of the table with measured seconds in the place of the earlier ones."""
+    """Return the text of the table with measured seconds in the place of the earlier ones, for the files that exist."""
     comments = [line for line in table.splitlines() if line.startswith("#")]
     rows = sorted({**parse(table), **parse(measured)}.items())
-    return "\n".join([*comments, *(f"{seconds} {path}" for path, seconds in rows), ""])
+    return "\n".join([*comments, *(f"{seconds} {path}" for path, seconds in rows if (CHECKOUT / path).exists()), ""])
 
 
 class Stopwatch:

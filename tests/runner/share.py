@@ -18,11 +18,8 @@ LONGEST_S = 120
 
 
 def choose(tests, count, seed):
-    """Return the tests whose turn it is. Seeds that follow each other go through all tests."""
-    mixed = sorted(tests, key=lambda test: hashlib.sha256(test.encode()).digest())
-    if not mixed:
-        return set()
-    return {mixed[index % len(mixed)] for index in range(seed * count, (seed + 1) * count)}
+    """Return the tests whose turn it is. Each test has the same chance."""
+    return set(sorted(tests, key=lambda test: hashlib.sha256(f"{seed} {test}".encode()).digest())[:count])
 
 
 def find_long_files(tests, table):
@@ -32,7 +29,7 @@ def find_long_files(tests, table):
 
 
 def pytest_addoption(parser):
-    parser.addoption("--share", metavar="N+M", help="run N ordinary and M slow tests, which tests/seed.py chooses")
+    parser.addoption("--share", metavar="N+M", help="run N ordinary and M slow tests, which the seed chooses")
 
 
 @pytest.hookimpl(wrapper=True)

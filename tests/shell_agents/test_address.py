@@ -12,6 +12,8 @@ import pytest
 from tests.private_libvirt import in_network_of
 from tests.shell_agents.comparison import Case, Node, read_defaults, wait
 
+pytestmark = pytest.mark.covers("kvmha/resources/floating_ip/")
+
 AGENT = "ocf:heartbeat:IPaddr2"
 V4 = "10.77.0.100"
 V6 = "2001:db8::100"

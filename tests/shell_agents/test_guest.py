@@ -9,6 +9,8 @@ import pytest
 from tests.shell_agents.comparison import Case, wait
 from tests.shell_agents.libvirt_pair import CONFIG, SHARED, start_pair
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/")
+
 AGENT = "ocf:heartbeat:VirtualDomain"
 CPU = "autoset_utilization_cpu"
 HOST_MEMORY = "autoset_utilization_host_memory"

@@ -10,6 +10,8 @@ import pytest
 from tests.drbd_recordings import recorded
 from tests.shell_agents.comparison import Case, Node
 
+pytestmark = pytest.mark.covers("kvmha/resources/drbd/")
+
 AGENT = "ocf:linbit:drbd"
 BASE = {"drbd_resource": "r0"}
 VERSION = "9.2.16"

@@ -8,8 +8,12 @@ from __future__ import annotations
 import argparse
 import re
 
+import pytest
+
 from kvmha.cli import main
 from tests.sim.verbs import find_cases
+
+pytestmark = pytest.mark.quick
 
 CHANGE_NO_CLUSTER = {
     "backup status", "backup list", "backup describe", "backup files", "cluster render", "cluster show",

@@ -16,6 +16,8 @@ from tests.sim.tools.fencing_levels import EmptyOutlet
 from tests.sim.tools.sbd import Sbd
 from tests.sim.verbs.backups import with_backup
 
+pytestmark = pytest.mark.covers("kvmha/features/drill/", "kvmha/policy/", "tests/sim/tools/")
+
 CYCLE = "fence prove --node n2 --power-cycle --confirm n2"
 SELF_FENCING = "drill run self-fencing --node n1 --destructive --confirm n1"
 

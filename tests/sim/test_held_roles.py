@@ -23,6 +23,8 @@ from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.qemu import Habits
 from tests.sim.violation import Violation
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "kvmha/resources/drbd/", "tests/sim/tools/")
+
 VDA, VDB = held_roles.DISKS.values()
 
 ON_N1 = {VDA: ["n1"], VDB: ["n1"]}

@@ -18,7 +18,10 @@ from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.verbs.cluster import bare_hosts
 
-pytestmark = pytest.mark.slow(rare="a host without mains, and a step that a cluster takes once")
+pytestmark = [
+    pytest.mark.slow(rare="a host without mains, and a step that a cluster takes once"),
+    pytest.mark.covers("kvmha/features/apply/", "kvmha/policy/", "tests/sim/tools/"),
+]
 
 EITHER_HOST = pytest.mark.parametrize(("lost", "left"), [("n1", "n2"), ("n2", "n1")])
 

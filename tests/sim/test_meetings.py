@@ -14,6 +14,8 @@ from tests.sim.driver import Case
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.plugin import judge
 
+pytestmark = pytest.mark.covers("kvmha/actions/command_frame/", "kvmha/policy/", "tests/sim/tools/")
+
 NODES = ("n2", "n3")
 """The first command is typed on the first one, which is that of db1."""
 

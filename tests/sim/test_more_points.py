@@ -8,7 +8,11 @@ from tests.sim import driver
 from tests.sim.plugin import judge
 from tests.sim.verbs import find_cases
 
-pytestmark = [pytest.mark.slow(rare="the points that the seed does not choose"), pytest.mark.timeout(3600)]
+pytestmark = [
+    pytest.mark.slow(rare="the points that the seed does not choose"),
+    pytest.mark.timeout(3600),
+    pytest.mark.covers("kvmha/policy/", "tests/sim/tools/"),
+]
 
 
 def try_next_points(case, tried_count, count):

@@ -37,6 +37,7 @@ def let_status_advise(monkeypatch, remedy):
 
 
 @pytest.mark.parametrize("message", WRONG, ids=["refused", "mistyped", "useless"])
+@pytest.mark.quick
 def test_a_wrong_remedy_is_noticed(message, monkeypatch):
     let_status_advise(monkeypatch, WRONG[message])
     with pytest.raises(Violation, match=f"^Remedies: .*{message}"):

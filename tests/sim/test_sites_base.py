@@ -24,6 +24,8 @@ from tests.sim.verbs.backups import AGENT
 from tests.sim.verbs.disks import DAY_S
 from tests.sim.verbs.sites import BACK, GUEST, LOST, SWITCH, is_back, is_switched, list_aside, replicated, switched
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 RARE = pytest.mark.slow(rare="more kinds of what an ordinary test tries one of")
 
 VDA = f"{clusters.SHARED}/web1-vda.qcow2"

@@ -11,6 +11,8 @@ from tests.sim.guests import END
 from tests.sim.sites import expect
 from tests.sim.verbs.sites import BACK, GUEST, is_back, replicated, switched
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 
 def test_the_way_back_is_refused_for_a_change_of_the_definition_until_it_is_overridden():
     world = switched()

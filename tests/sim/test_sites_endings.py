@@ -27,6 +27,8 @@ from tests.sim.verbs.sites import (
     switched,
 )
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 RARE = pytest.mark.slow(rare="more kinds of what an ordinary test tries one of")
 
 NAS_B = f"--repository sftp:reader@nas-b:{sites.FOLDERS[STANDBY]}/repository"

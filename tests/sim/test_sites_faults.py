@@ -35,6 +35,8 @@ from tests.sim.verbs.sites import (
     without_home,
 )  # fmt: skip
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 WATCH = "site watch"
 
 

@@ -41,6 +41,8 @@ from tests.sim.verbs.sites import (
     without_home,
 )
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 RARE = pytest.mark.slow(rare="further orders of the same endings")
 
 UNFINISHED = "site-switch-unfinished"

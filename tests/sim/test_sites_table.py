@@ -13,6 +13,8 @@ from tests.sim.site_operator import BURNT_HOME, LOST_STANDBY, Operator, Way, rea
 from tests.sim.sites import HOME, NODES, STANDBY
 from tests.sim.tools import images, ssh
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 RARE = pytest.mark.slow(rare="the rows of which other tests type the main command")
 
 AWAY = {"web1": STANDBY}

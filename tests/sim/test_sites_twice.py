@@ -26,6 +26,8 @@ from tests.sim.verbs.sites import (
     switched,
 )
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 RECLAIM = "site back web1 --lost --confirm lyon"
 
 RARE = pytest.mark.slow(rare="further ways to the same end")

@@ -36,6 +36,8 @@ from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.tools import timers
 from tests.sim.tools.services import Services
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 FOLDER = Path(storage.__file__).parent
 
 SITES = ("3-sites", "4-sites", "5-sites")

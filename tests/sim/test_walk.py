@@ -12,6 +12,8 @@ from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
 from tests.sim.walk import PairWalk, Walk
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 MORE_SEEDS = (*range(9, 21), *found_seeds.ON_NFS)
 
 SEEDS = [*range(1, 9), *(pytest.param(seed, marks=pytest.mark.slow(rare="more walks on NFS")) for seed in MORE_SEEDS)]

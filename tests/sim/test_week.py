@@ -22,6 +22,8 @@ from tests.sim.verbs.cluster import DESCRIPTION
 from tests.sim.verbs.pair import list_volumes, read_disks
 from tests.sim.week import FIELDS, bring_back, catch_up, describe_pools, lose, set_up_pair, wipe, without_n2
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 
 def run(world, *lines, node="n1"):
     for line in lines:

@@ -18,7 +18,11 @@ from kvmha.tools.restic import Restic
 from tests.backup_workplace import MIB, PIECE, Workplace, missing_parts
 from tests.backups.guest import UUID
 
-pytestmark = [pytest.mark.slow(guards=("sent-backup-in-part",)), pytest.mark.timeout(240)]
+pytestmark = [
+    pytest.mark.slow(guards=("sent-backup-in-part",)),
+    pytest.mark.timeout(240),
+    pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/features/site/"),
+]
 
 
 @pytest.fixture

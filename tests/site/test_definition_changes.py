@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.features.site import definition_changes, pull
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/features/site/")]
 
 DEVICES = (
     "<graphics type='vnc'><listen type='none'/></graphics>"

@@ -14,6 +14,8 @@ from kvmha.tools.qemu.qemu_nbd import OpenImage
 from tests import private_libvirt
 from tests.site.two_sites import DAY, MIB
 
+pytestmark = pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/features/site/")
+
 BRIDGE = "<interface type='bridge'><source bridge='br7'/><model type='virtio'/></interface>"
 
 

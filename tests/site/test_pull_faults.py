@@ -17,6 +17,8 @@ from tests.conftest import CHECKOUT
 from tests.site.two_sites import MIB
 from tests.zoo.animals import FOLDER
 
+pytestmark = pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/features/site/")
+
 SSHD = f"""\
 ListenAddress 127.0.0.1:2222
 HostKey {FOLDER}/host_key

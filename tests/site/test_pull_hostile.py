@@ -14,7 +14,7 @@ from kvmha.policy.site import TAKEN, age_s
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.site.two_sites import DAY, MIB
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/features/site/")]
 
 KEEP = "keep: {hourly: 0, daily: 3, weekly: 0, monthly: 0, within: 1h}"
 

@@ -26,6 +26,8 @@ from tests.site.two_sites import SITE
 from tests.zoo.animals import FOLDER, POOLS
 from tests.zoo.one_node import DESCRIPTION
 
+pytestmark = pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/actions/sandbox/", "kvmha/features/site/")
+
 
 @pytest.fixture(autouse=True)
 def _leave_nothing(node, sites, monkeypatch):

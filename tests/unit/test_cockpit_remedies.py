@@ -15,6 +15,7 @@ from tests import browser
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(browser.why_not() is not None, reason=str(browser.why_not())),
+    pytest.mark.covers("cockpit/"),
 ]
 
 PAGE = """<!DOCTYPE html><meta charset="utf-8"><title></title><body>

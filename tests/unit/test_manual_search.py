@@ -20,6 +20,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(browser.why_not() is not None, reason=str(browser.why_not())),
     pytest.mark.skipif(not MKDOCS_PYTHON.exists(), reason="MkDocs is not installed; ./dev docs installs it"),
+    pytest.mark.covers("packaging/manual/"),
 ]
 
 PAGES = {

@@ -19,6 +19,20 @@ from tests.zoo.animals import FOLDER
 from tests.zoo.keeper import read_addresses
 from tests.zoo.test_mistakes import kvmha
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_config/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/guests/",
+    "kvmha/features/restore/",
+    "kvmha/features/snapshots/",
+    "kvmha/firmware/",
+    "kvmha/resources/virtual_domain/",
+    "kvmha/tools/",
+    "kvmha/tools/network/",
+)
+
 GATEWAY = f"""\
 <domain type='qemu'>
   <name>gate7</name><uuid>6a7e0000-0000-4000-8000-000000000007</uuid><memory unit='MiB'>32</memory>

@@ -18,6 +18,21 @@ from tests import installer_iso
 from tests.zoo import keeper, one_node
 from tests.zoo.animals import FOLDER, OPEN_VSWITCH
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_config/",
+    "kvmha/actions/guest_data/",
+    "kvmha/actions/images/",
+    "kvmha/features/backup/",
+    "kvmha/features/guests/",
+    "kvmha/features/restore/",
+    "kvmha/features/snapshots/",
+    "kvmha/firmware/",
+    "kvmha/resources/virtual_domain/",
+    "kvmha/tools/",
+    "kvmha/tools/network/",
+)
+
 LOGIN = f"Basic {base64.b64encode(b'me:se/cret7').decode()}"
 
 

@@ -26,6 +26,20 @@ from tests.zoo.animals import ANIMALS, FOLDER
 from tests.zoo.keeper import Keeper
 from tests.zoo.one_node import DESCRIPTION
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_config/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/guests/",
+    "kvmha/features/restore/",
+    "kvmha/features/snapshots/",
+    "kvmha/firmware/",
+    "kvmha/resources/virtual_domain/",
+    "kvmha/tools/",
+    "kvmha/tools/network/",
+)
+
 BY_NAME = {animal.name: animal for animal in ANIMALS}
 
 

@@ -11,6 +11,20 @@ from tests.zoo.animals import ANIMALS, OPERATIONS
 from tests.zoo.keeper import Keeper, clear_away
 from tests.zoo.one_node import ADDRESS, loop_device
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_config/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/guests/",
+    "kvmha/features/restore/",
+    "kvmha/features/snapshots/",
+    "kvmha/firmware/",
+    "kvmha/resources/virtual_domain/",
+    "kvmha/tools/",
+    "kvmha/tools/network/",
+)
+
 NEED_A_CLUSTER = ("migrate", "failover")
 """tests/lab/test_zoo.py has these too."""
 

@@ -28,6 +28,21 @@ from tests import backup_workplace, foreign_guests, kvm
 from tests.zoo import keeper, one_node
 from tests.zoo.animals import FOLDER, POOLS
 
+pytestmark = pytest.mark.covers(
+    "kvmha/actions/backup_store/",
+    "kvmha/actions/guest_config/",
+    "kvmha/actions/guest_data/",
+    "kvmha/features/backup/",
+    "kvmha/features/guests/",
+    "kvmha/features/imports/",
+    "kvmha/features/restore/",
+    "kvmha/features/snapshots/",
+    "kvmha/firmware/",
+    "kvmha/resources/virtual_domain/",
+    "kvmha/tools/",
+    "kvmha/tools/network/",
+)
+
 SECOND = """\
 mount -t sysfs sysfs /sys
 ip link set lo up

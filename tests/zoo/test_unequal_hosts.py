@@ -13,7 +13,23 @@ from tests import kvm
 from tests.zoo.animals import FOLDER
 from tests.zoo.test_under_kvm import IMAGE, start_pair, with_n2_online
 
-pytestmark = pytest.mark.slow(guards=("passthrough-unequal",))
+pytestmark = [
+    pytest.mark.slow(guards=("passthrough-unequal",)),
+    pytest.mark.covers(
+        "kvmha/actions/backup_store/",
+        "kvmha/actions/guest_config/",
+        "kvmha/actions/guest_data/",
+        "kvmha/features/backup/",
+        "kvmha/features/guests/",
+        "kvmha/features/migration/",
+        "kvmha/features/restore/",
+        "kvmha/features/snapshots/",
+        "kvmha/firmware/",
+        "kvmha/resources/virtual_domain/",
+        "kvmha/tools/",
+        "kvmha/tools/network/",
+    ),
+]
 
 
 @pytest.fixture(scope="module")

@@ -14,6 +14,8 @@ import pytest
 from kvmha.host import Host
 from tests.lab.story_lab import note_time
 
+pytestmark = pytest.mark.covers("kvmha/resources/drbd/", "kvmha/tools/drbd/")
+
 AGENT = "/usr/lib/ocf/resource.d/kvmha/DRBD"
 NAME = "tested"
 DEVICE = "/dev/drbd19"

@@ -19,7 +19,7 @@ from tests.lab.drbd.recorder import find_qemus
 from tests.lab.drbd.test_getting_started_pair import assert_went_on
 from tests.lab.story_lab import StoryLab
 
-pytestmark = pytest.mark.slow(rare="a cluster without the package kvmha")
+pytestmark = [pytest.mark.slow(rare="a cluster without the package kvmha"), pytest.mark.covers("packaging/")]
 
 PCS_COMMAND = re.compile(r"^    pcs (?:resource (?:create|update)|constraint) (?:.*\\\n)*.*", re.MULTILINE)
 

@@ -18,7 +18,7 @@ from tests.lab.test_cold_start import RUNS
 
 __all__ = ["logged_in"]
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("logged_in")]
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("logged_in"), pytest.mark.covers("kvmha/features/power/")]
 
 APART_S = 120
 

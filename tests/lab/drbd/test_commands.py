@@ -17,6 +17,8 @@ from tests.lab.drbd.writer import Writer, checksum
 from tests.lab.node_packages import unpack_packages
 from tests.lab.root_logins import root_logins
 
+pytestmark = pytest.mark.covers("kvmha/actions/replication/", "kvmha/tools/drbd/")
+
 REPLICATION_LINK = 1
 
 SPOIL = "dd if=/dev/urandom of=/dev/mapper/data bs=4096 seek=20000 count=2 oflag=direct conv=notrunc"

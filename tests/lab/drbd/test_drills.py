@@ -13,6 +13,8 @@ from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.test_story import boot_of
 from tests.lab.drbd.writer import Customer, Writer, checksum, say
 
+pytestmark = pytest.mark.covers("kvmha/features/drill/")
+
 __all__ = ["drill", "logged_in"]
 
 ONLY_8_4 = pytest.mark.skipif(bool(MODULES), reason="the drill split-brain refuses DRBD 9")

@@ -13,7 +13,10 @@ from tests.lab.drbd.pool_pair import kvmha, with_pools
 from tests.lab.drbd.recorder import DISKS, RECORDER, add_recorder, find_qemus, wait_for_records
 from tests.lab.drbd.test_pools import create, remove_with_disks
 
-pytestmark = pytest.mark.slow(rare="a migration on DRBD that fails; the simulation fails it at each step")
+pytestmark = [
+    pytest.mark.slow(rare="a migration on DRBD that fails; the simulation fails it at each step"),
+    pytest.mark.covers("kvmha/features/migration/", "kvmha/resources/drbd/"),
+]
 
 ENDLESS = ("options.migration_bandwidth=1", "options.migration_schedule=gentle", "options.migration_downtime=100")
 """The guest writes faster than that, and needs a pause of 500 ms."""

@@ -9,6 +9,8 @@ from tests.lab.drbd.pair import BROKEN_DISK, GUEST, HOLDER, RESOURCE, allows_two
 from tests.lab.drbd.test_power_cuts import move
 from tests.lab.drbd.writer import Customer, Writer, checksum
 
+pytestmark = pytest.mark.covers("kvmha/resources/drbd/", "handlers/")
+
 REPLICATION_LINK = 1
 BOOT = "/proc/sys/kernel/random/boot_id"
 

@@ -14,7 +14,10 @@ from tests.lab.drbd.pool_pair import kvmha, on_all, with_pools
 from tests.lab.drbd.recorder import DISKS, RECORDER, add_recorder, find_qemus, wait_for_records
 from tests.lab.drbd.test_pools import remove_with_disks
 
-pytestmark = pytest.mark.slow(rare="a thin pool that is full, for longer than the kernel's 60 s")
+pytestmark = [
+    pytest.mark.slow(rare="a thin pool that is full, for longer than the kernel's 60 s"),
+    pytest.mark.covers("kvmha/actions/pools/", "kvmha/features/reconcile/"),
+]
 
 POOL = "pools/other"
 DISK = DISKS[1]

@@ -19,6 +19,8 @@ from tests.lab.drbd.recorder import find_qemus
 from tests.lab.drbd.test_commands import AS_EXPORTER
 from tests.lab.new_hosts import open_log, type_in
 
+pytestmark = pytest.mark.covers("kvmha/features/apply/")
+
 
 @pytest.fixture(scope="module")
 def bare(request):

@@ -15,7 +15,7 @@ from tests.lab.drbd.test_story import boot_of
 from tests.lab.root_logins import root_logins
 from tests.lab.test_host_check import check
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/cluster/check/")]
 
 NODE = "n1"
 SERVER = "n2"

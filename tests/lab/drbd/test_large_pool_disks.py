@@ -20,7 +20,10 @@ from tests.large_disks import MARK, PLACES, SIZE, make_marks
 
 __all__ = ["idle_pair"]
 
-pytestmark = pytest.mark.slow(rare="the answers change only with the versions of DRBD, LVM and QEMU")
+pytestmark = [
+    pytest.mark.slow(rare="the answers change only with the versions of DRBD, LVM and QEMU"),
+    pytest.mark.covers("kvmha/actions/pools/"),
+]
 
 CHUNK = MIB
 POOL = "pools/large"

@@ -13,6 +13,8 @@ from tests.lab.drbd.recorder import DISKS, RECORDER, fail_over, find_qemus, wait
 from tests.lab.drbd.test_upgraded_pair import earlier  # noqa: F401 (a fixture)
 from tests.lab.earlier_release import install
 
+pytestmark = pytest.mark.covers("kvmha/actions/pools/", "kvmha/actions/replication/")
+
 RELEASE = "57d848e8"
 
 LARGE = "shop-vdc"

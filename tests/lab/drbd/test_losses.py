@@ -11,6 +11,8 @@ from tests.lab.drbd.pair import GUEST, RESOURCE, without_fencing
 from tests.lab.drbd.test_commands import told
 from tests.lab.drbd.writer import Writer, checksum
 
+pytestmark = pytest.mark.covers("kvmha/actions/replication/")
+
 REPLICATION_LINK = 1
 COMMON = "/etc/drbd.d/global_common.conf"
 

@@ -12,7 +12,7 @@ from tests.lab.drbd.test_power_cuts import move
 
 __all__ = ["boots", "drill", "logged_in"]
 
-pytestmark = [pytest.mark.slow, pytest.mark.machine]
+pytestmark = [pytest.mark.slow, pytest.mark.machine, pytest.mark.covers("kvmha/features/drill/")]
 
 
 @pytest.mark.parametrize("name", [KERNEL_CRASH, LINKS_CUT, SELF_FENCING])

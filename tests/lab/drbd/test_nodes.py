@@ -10,7 +10,7 @@ import pytest
 from kvmha.lab import bmc
 from tests.lab.drbd.test_power_cuts import move
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/features/apply/")]
 
 
 @pytest.fixture

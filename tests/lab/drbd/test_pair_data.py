@@ -10,6 +10,8 @@ from tests.lab.cluster_backups import KEY, closed_window
 from tests.lab.drbd.counting_image import read_records
 from tests.lab.drbd.writing_pair import GUESTS, writing, writing_lab
 
+pytestmark = pytest.mark.covers("kvmha/features/power/")
+
 __all__ = ["writing", "writing_lab"]
 
 QUOTED_LOSS = re.compile(r"in the last ((?:\d+ (?:h|min|s) )+)")

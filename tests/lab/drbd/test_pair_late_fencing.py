@@ -11,7 +11,10 @@ from tests.lab.drbd.writing_pair import writing, writing_lab
 
 __all__ = ["writing", "writing_lab"]
 
-pytestmark = pytest.mark.slow(rare="a host that loses its mains, and an administrator who comes five minutes later")
+pytestmark = [
+    pytest.mark.slow(rare="a host that loses its mains, and an administrator who comes five minutes later"),
+    pytest.mark.covers("kvmha/resources/drbd/"),
+]
 
 ADMINISTRATOR_S = 300
 """From the loss of a host until a person confirms that it is off."""

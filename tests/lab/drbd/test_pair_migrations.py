@@ -11,7 +11,10 @@ from tests.lab.story_lab import note_time
 
 __all__ = ["writing", "writing_lab"]
 
-pytestmark = pytest.mark.slow(rare="a link or a host that fails while both replicas are Primary")
+pytestmark = [
+    pytest.mark.slow(rare="a link or a host that fails while both replicas are Primary"),
+    pytest.mark.covers("kvmha/features/migration/", "kvmha/resources/drbd/"),
+]
 
 LINK_AWAY_S = 25
 

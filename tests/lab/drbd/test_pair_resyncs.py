@@ -12,7 +12,7 @@ from tests.lab.drbd.writing_pair import GUESTS, WAKE_LIBVIRT, writing, writing_l
 
 __all__ = ["writing", "writing_lab"]
 
-pytestmark = pytest.mark.slow(rare="a reboot during a resynchronisation")
+pytestmark = [pytest.mark.slow(rare="a reboot during a resynchronisation"), pytest.mark.covers("kvmha/resources/drbd/")]
 
 COMMON = "/etc/drbd.d/global_common.conf"
 

@@ -14,7 +14,10 @@ from tests.lab.third_machine import third_machine
 
 __all__ = ["writing", "writing_lab"]
 
-pytestmark = pytest.mark.slow(rare="a step that a pair takes once, and a host that loses its mains")
+pytestmark = [
+    pytest.mark.slow(rare="a step that a pair takes once, and a host that loses its mains"),
+    pytest.mark.covers("kvmha/features/apply/"),
+]
 
 SLOW_HOSTS = {"0.5}}": "0.5, timeout: 10000, sync_timeout: 30000}}", "watchdog_timeout: 15": "watchdog_timeout: 35"}
 """tests/differences.py has the reason."""

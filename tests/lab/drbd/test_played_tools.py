@@ -10,6 +10,8 @@ from tests.lab.drbd.pair import NFS_GUEST, Pair
 from tests.lab.drbd.thin_pair import without_drbd
 from tests.sim.contract.drbd_calls import ANSWERS, BLOCK, FOLDER, Caller
 
+pytestmark = pytest.mark.covers("tests/sim/tools/")
+
 HOLDER = "holds-a-device.service"
 
 PREPARE = """\

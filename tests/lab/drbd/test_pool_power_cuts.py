@@ -29,7 +29,7 @@ from tests.lab.drbd.pool_pair import (
 )
 from tests.lab.drbd.test_pools import HALT, create, qemu_of, size_in_qemu
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200), pytest.mark.covers("kvmha/actions/pools/")]
 
 SIMULATED = pytest.mark.soak
 """The simulation cuts the power in these commands on DRBD too, and test_pools.py kills most of them at each step."""

@@ -26,6 +26,8 @@ from tests.lab.drbd.pool_pair import (
 )
 from tests.lab.drbd.writer import HAVE_WRITTEN, SAY, Writer, in_network
 
+pytestmark = pytest.mark.covers("kvmha/actions/pools/")
+
 HALT = bytes.fromhex("f4ebfd").ljust(510, b"\0") + b"\x55\xaa"
 
 SHOP = "shop"

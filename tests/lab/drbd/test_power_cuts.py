@@ -7,6 +7,8 @@ import pytest
 from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.writer import Writer, checksum
 
+pytestmark = pytest.mark.covers("kvmha/resources/drbd/")
+
 
 @pytest.fixture
 def written(pair):

@@ -13,7 +13,7 @@ from tests.lab.drbd.pair import Pair
 from tests.lab.drbd.pool_pair import DESCRIPTION, age_unused_disks, list_disks, on_all, sums, with_pools
 from tests.lab.machine_site import COPY, GUEST, RECORDER, REPLICAS, SECTOR, STANDBY, Sites, parse_records
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600), pytest.mark.covers("kvmha/features/site/")]
 
 REPOSITORY = "/srv/guests"
 BACKUP = f"backup: {{repository: 'sftp:root@n1:{REPOSITORY}', window: {closed_window()}}}\nsnapshots: {{every: 24h}}\n"

@@ -8,6 +8,8 @@ from kvmha.features.reconcile.drbd_secret import ATTRIBUTE
 from kvmha.tools.drbd.shared_secret import MARK, PATH
 from tests.lab.drbd.pair import RESOURCE
 
+pytestmark = pytest.mark.covers("kvmha/tools/drbd/")
+
 WATCH = "kvmha-watch.timer"
 
 REMOVE = f"""\

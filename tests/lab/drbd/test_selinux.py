@@ -12,7 +12,10 @@ from kvmha.host import Host
 from kvmha.lab import image, uml
 from tests.lab.drbd import selinux_node
 
-pytestmark = pytest.mark.slow(rare="compiles a policy twice, and boots a kernel of its own")
+pytestmark = [
+    pytest.mark.slow(rare="compiles a policy twice, and boots a kernel of its own"),
+    pytest.mark.covers("kvmha/resources/drbd/", "packaging/selinux/"),
+]
 
 AS_ON_RHEL = """\
 ; The base names this user of a module that is left out.

@@ -14,7 +14,11 @@ from tests.lab.drbd.pair import GUEST, Pair
 from tests.lab.drbd.test_story import boot_of
 from tests.lab.drbd.thin_pair import REPOSITORY, back_up, listed, on_thin_volumes, restore_backup, sha256, write
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(1800),
+    pytest.mark.covers("kvmha/actions/guest_data/", "kvmha/features/backup/", "kvmha/features/snapshots/"),
+]
 
 HAS_METADATA_SNAPSHOT = "dmsetup status vg-pool-tpool | grep -qv ' - rw '"
 

@@ -10,6 +10,8 @@ from tests.lab.drbd.test_story import boot_of, move
 from tests.lab.drbd.thin_pair import SIZE, back_up, kvmha, listed, on_thin_volumes, restore_backup, sha256, write
 from tests.lab.drbd.writer import Customer
 
+pytestmark = pytest.mark.covers("kvmha/actions/guest_data/", "kvmha/features/backup/", "kvmha/features/snapshots/")
+
 
 @pytest.fixture(scope="module")
 def thin(uml_lab):

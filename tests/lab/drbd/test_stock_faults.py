@@ -14,7 +14,7 @@ from tests.lab import small_guests
 from tests.lab.cluster_backups import backups_of
 from tests.lab.drbd.capture import capture_migration
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/resources/virtual_domain/")]
 
 NAME = "small"
 CONFIG = f"/var/lib/libvirt/images/{NAME}.xml"

@@ -15,6 +15,8 @@ from tests.lab.drbd.pair import GUEST, NFS_GUEST, allows_two
 from tests.lab.drbd.test_story import boot_of, checksum, move
 from tests.lab.drbd.writer import Customer, say
 
+pytestmark = pytest.mark.covers("kvmha/resources/virtual_domain/")
+
 GUESTS = (GUEST, NFS_GUEST)
 
 CONFINEMENT = "for pid in $(pgrep qemu-system); do echo $(ps -o user:20= $pid) $(cat /proc/$pid/attr/current); done"

@@ -14,6 +14,8 @@ from tests.lab.drbd.conftest import NODES
 from tests.lab.drbd.pair import GUEST, allows_two
 from tests.lab.drbd.writer import Customer, say
 
+pytestmark = pytest.mark.covers("kvmha/resources/drbd/")
+
 
 # test_stock_hosts.py has the same story with more in it. It needs an NFS server, which a lab of three nodes lacks.
 @(pytest.mark.soak if NODES == 2 else pytest.mark.slow)

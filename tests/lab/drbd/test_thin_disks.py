@@ -18,6 +18,8 @@ from tests.lab.drbd.test_pools import HALT, remove_with_disks
 from tests.lab.drbd.test_story import boot_of, move
 from tests.lab.drbd.writer import say
 
+pytestmark = pytest.mark.covers("kvmha/actions/pools/", "kvmha/features/backup/", "kvmha/storage/")
+
 CHUNK = 64 * KIB
 CHUNKS = 2039
 """A prime number, and nearly all of the guest's disk."""

@@ -14,7 +14,11 @@ __all__ = ["quiet"]
 
 SUM = "dd if=/dev/mapper/data bs=1M skip=100 count=3 iflag=direct | sha256sum"
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not MODULES or NODES != 3, reason="needs three nodes with DRBD 9")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not MODULES or NODES != 3, reason="needs three nodes with DRBD 9"),
+    pytest.mark.covers("kvmha/resources/drbd/"),
+]
 
 
 def part(pair, here, there):

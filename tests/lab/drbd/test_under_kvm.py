@@ -20,7 +20,7 @@ from tests.lab.drbd.pair import GUEST, Pair
 from tests.lab.drbd.pool_pair import kvmha, on_all
 from tests.lab.drbd.writer import say
 
-pytestmark = [pytest.mark.slow, pytest.mark.vagrant, pytest.mark.machine]
+pytestmark = [pytest.mark.slow, pytest.mark.vagrant, pytest.mark.machine, pytest.mark.covers("vagrant/")]
 
 NAME = "shop"
 FOLDER = "/var/tmp/under-kvm"

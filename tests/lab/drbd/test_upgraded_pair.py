@@ -19,6 +19,8 @@ from tests.lab.drbd.test_failed_migrations import BEGIN, ENDLESS, LOG, Migration
 from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_packages, has_package, install
 from tests.lab.story_lab import StoryLab
 
+pytestmark = pytest.mark.covers("kvmha/features/apply/")
+
 WITH_PRIMARIES = "57d848e8"
 """The last release that has the agent DRBDPrimary."""
 

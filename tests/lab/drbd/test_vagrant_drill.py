@@ -12,7 +12,7 @@ from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.test_story import boot_of
 from tests.lab.new_hosts import open_log
 
-pytestmark = [pytest.mark.slow, pytest.mark.vagrant, pytest.mark.machine]
+pytestmark = [pytest.mark.slow, pytest.mark.vagrant, pytest.mark.machine, pytest.mark.covers("kvmha/lab/", "vagrant/")]
 
 OPTIONS = {"disk": "--sbd disk", "diskless": "--sbd diskless --quorum-device"}
 

@@ -20,6 +20,8 @@ from tests.lab.drbd.test_story import boot_of
 from tests.lab.drbd.writer import Customer, say
 from tests.lab.root_logins import root_logins
 
+pytestmark = pytest.mark.covers("kvmha/actions/pools/")
+
 IMAGE = HALT + hashlib.shake_128(b"week").digest(8 * MIB - len(HALT))
 
 WRITE_IMAGE = (

@@ -10,6 +10,7 @@ from tests.lab.drbd.pair import GUEST, RESOURCE
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(bool(MODULES), reason="DRBD 8.4 only: the moment is found in its /proc/drbd"),
+    pytest.mark.covers("kvmha/actions/replication/"),
 ]
 
 WRITE = "dd if=/dev/urandom of=/dev/drbd0 bs=16k count={count} seek={block} oflag=direct conv=notrunc,fsync"

@@ -20,6 +20,8 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from tests import pacemaker
 
+pytestmark = pytest.mark.covers("kvmha/cluster/whatif/", "kvmha/policy/")
+
 SOME = 100
 ROOM = 16
 GUESTS = ("mail", "wiki", "build")

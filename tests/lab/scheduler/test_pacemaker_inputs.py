@@ -23,6 +23,8 @@ from kvmha.policy import placement
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from tests import pacemaker
 
+pytestmark = pytest.mark.covers("kvmha/cluster/whatif/", "kvmha/policy/")
+
 HOST = Host()
 
 POOL = "pool/main/p/pacemaker"

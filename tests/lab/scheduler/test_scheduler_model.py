@@ -24,6 +24,8 @@ from tests.drawn_cibs import drawn
 from tests.scheduler_model import transition_safety
 from tests.scheduler_model.transition_safety import FENCE, MIGRATE_FROM, MIGRATE_TO, START, STOP, Step
 
+pytestmark = pytest.mark.covers("kvmha/cluster/whatif/", "kvmha/policy/")
+
 SOME = 150
 ALL = 2000
 AT_LEAST_SAME = 0.93

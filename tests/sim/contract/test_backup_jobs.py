@@ -22,7 +22,7 @@ from tests.sim.contract.test_qemu_img import MIB, Images
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played
 from tests.sim.tools import qemu
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 WEB1 = GuestIdentity(name="web1", uuid="6a1f5c1e-0000-4000-8000-000000000001")
 

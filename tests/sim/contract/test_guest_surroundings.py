@@ -26,7 +26,7 @@ from tests.sim.tools.links import Links
 
 __all__ = ["daemons"]
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 OFFSET = 2 * MIB
 

@@ -36,7 +36,7 @@ from tests.sim.tools.shell_agent import PATH as SHELL_AGENT
 from tests.sim.tools.shell_agent import SETTINGS
 from tests.sim.world import World
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 MIB = 1 << 20
 URI = "qemu:///system"

@@ -23,7 +23,7 @@ from tests.sim.programs import PROGRAMS
 from tests.sim.system_calls import CHECKOUT
 from tests.sim.tools import libvirt_hooks
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 RECORDER = """\
 import os, subprocess, sys

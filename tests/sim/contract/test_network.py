@@ -19,7 +19,7 @@ from tests.sim.contract.two_hosts import assert_same, run_played
 from tests.sim.tools import libvirt, network_paths, services
 from tests.sim.world import World
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 NODE = "10.77.0.11"
 OTHER_NODE = "10.77.0.12"

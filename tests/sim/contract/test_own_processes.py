@@ -14,7 +14,7 @@ from kvmha.tools.network import rtnetlink
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played
 from tests.sim.world import World
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 
 def one_node():

@@ -20,6 +20,8 @@ from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Result, find_unreloadable
 from tests.sim.tools.pacemaker import Pacemaker
 
+pytestmark = pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")
+
 RECORDED = Path(__file__).parents[2] / "contract/recorded"
 STATES = ("in_ccm", "crmd", "join", "expected")
 

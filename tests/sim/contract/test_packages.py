@@ -14,7 +14,11 @@ from kvmha.tools.packages import apt
 from tests.sim.tools import packages
 from tests.sim.world import World
 
-pytestmark = [pytest.mark.system, pytest.mark.skipif(shutil.which("apt-get") is None, reason="no apt-get")]
+pytestmark = [
+    pytest.mark.system,
+    pytest.mark.skipif(shutil.which("apt-get") is None, reason="no apt-get"),
+    pytest.mark.covers("kvmha/policy/", "tests/sim/tools/"),
+]
 
 INSTALL = "".join(line for line in apt.INSTALL.splitlines(True) if "systemctl" not in line)
 

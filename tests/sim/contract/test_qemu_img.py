@@ -15,7 +15,7 @@ from kvmha.tools.qemu.internal_snapshots import SnapshotImage
 from tests.backup_workplace import missing_parts
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 MIB = 1 << 20
 

@@ -21,7 +21,7 @@ from tests.backup_workplace import PASSWORD, Workplace, missing_parts
 from tests.sim.contract.test_qemu_img import MIB, Images
 from tests.sim.contract.two_hosts import assert_same, attempt, run_played
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 AT = 1_700_000_000.25
 

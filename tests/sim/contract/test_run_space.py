@@ -10,7 +10,7 @@ from kvmha.host import Host
 from kvmha.tools.linux import run_space
 from tests.sim.contract.two_hosts import run_played
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 
 def enlarge_twice(host):

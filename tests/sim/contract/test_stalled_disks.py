@@ -20,7 +20,7 @@ from tests.sim.guests import END
 
 __all__ = ["daemons"]
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.covers("kvmha/policy/", "tests/sim/tools/")]
 
 WRITER = bytes.fromhex(
     "31c08ec0fb"  # segment 0, interrupts on

@@ -84,6 +84,7 @@ def described(cluster):
 
 
 @pytest.mark.parametrize("seed", range(80))
+@pytest.mark.in_turns
 def test_a_change_changes_what_was_asked_and_nothing_else(guest_cluster, seed):
     draw = random.Random(seed)
     cluster = guest_cluster

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import ast
-import re
 import subprocess
 from collections import Counter
 
 import pytest
 
-from tests.guards.catalogue import read_guards
-from tests.runner import changes, parts, plans, seconds, tiers
+from tests.runner import changes, parts, plans
+from tests.runner.marks import list_marked
 
 
 @pytest.fixture(scope="module")
@@ -30,11 +28,6 @@ def list_work(plan):
         elif stage not in (plans.IMAGE, plans.PACKAGE):
             work[stage.name, ""] += 1
     return work
-
-
-def has_slow_tests(path):
-    text = path.read_text()
-    return "mark.slow" in text and any(getattr(node, "attr", "") == "slow" for node in ast.walk(ast.parse(text)))
 
 
 def test_pytest_would_find_no_other_file(checkout):
@@ -63,12 +56,6 @@ def test_the_default_run_has_the_quick_tests_lint_and_one_lab():
     assert {file for file, _marks in list_work(plans.plan_default())} == {"quick", plans.MAIN_STORY, "lint"}
 
 
-def test_the_folders_that_dev_gives_to_the_quick_run_have_all_quick_tests(checkout):
-    folders = re.search(r"set -- ((?:tests/\w+ )+)", (checkout / "dev").read_text())[1].split()
-    named = (*tiers.FOLDERS, *tiers.SIMULATED, *(test for guard in read_guards() for test in guard.test_ids))
-    assert [test for test in named if not test.startswith(tuple(folders))] == []
-
-
 def test_ci_runs_a_share_on_the_oldest_python_and_copies_no_checkout_while_that_is_set_up(files):
     _first, shares, _pair = plans.plan_ci(files)
     [(*_, install, share)] = [queue for queue in shares if any(stage.is_unprivileged for stage in queue)]
@@ -79,7 +66,7 @@ def test_ci_runs_a_share_on_the_oldest_python_and_copies_no_checkout_while_that_
 def test_ci_begins_with_the_default_run_and_draws_from_each_file_that_bears_others_beside_it(files):
     first, shares, pair = plans.plan_ci(files)
     assert [first] == plans.plan_default()
-    assert set(files) - {file for file, _marks in list_work([first, shares, pair])} == set(plans.ALONE)
+    assert set(files) - {file for file, _marks in list_work([first, shares, pair])} == set(list_marked("alone"))
     assert ("tests/lab/drbd/test_getting_started_pair.py", plans.ORDINARY) in list_work([pair])
 
 
@@ -116,33 +103,21 @@ def test_the_longest_part_is_as_short_as_the_order_allows():
         parts.split({"a": 1}, 2)
 
 
-def test_the_table_of_seconds_names_only_what_is_there(checkout):
-    assert [path for path in (*seconds.read_table(), *plans.ALONE) if not (checkout / path).exists()] == []
+def test_each_folder_that_a_file_covers_is_there(checkout):
+    folders = {folder for folders in list_marked("covers").values() for folder in folders}
+    assert len(folders) > 20
+    assert [folder for folder in folders if not (folder.endswith("/") and (checkout / folder).is_dir())] == []
 
 
-def test_every_package_is_in_the_table_of_changes(checkout):
-    bands = {"kvmha/features/", "kvmha/actions/", "kvmha/cluster/"}
-    packages = {
-        f"{top}{path.parent.name}/" for top in {"kvmha/", *bands} for path in checkout.glob(f"{top}*/__init__.py")
-    }
-    assert packages - changes.TESTS.keys() == bands
-    assert [folder for folder in changes.TESTS if not (checkout / folder).is_dir()] == []
-
-
-def test_every_file_of_real_or_slow_tests_is_in_the_table_of_changes(checkout, files):
-    unlisted = set(files) - set(changes.select_files(list(changes.TESTS), files))
-    real = [file for file in unlisted if plans.kind_of(file) != plans.ROOTLESS or has_slow_tests(checkout / file)]
-    assert real == [], "add them to tests/runner/changes.py"
-
-
-def test_every_pattern_of_the_table_of_changes_has_a_file(files):
-    patterns = {pattern for line in changes.TESTS.values() for pattern in line.split()}
-    assert [pattern for pattern in patterns if not any(changes.is_match(file, pattern) for file in files)] == []
+def test_a_new_file_of_real_tests_needs_no_mark():
+    new = ["tests/lab/test_new.py", "tests/unit/test_new.py"]
+    assert changes.select_files(["kvmha/features/new/verb.py"], new) == ["tests/lab/test_new.py"]
+    assert changes.select_files(["README.md"], new) == []
 
 
 def test_a_change_brings_the_tests_of_its_innermost_folder_and_itself(files):
     changed = ["kvmha/features/adopt/new.py", "tests/site/test_pull.py", "README.md"]
-    assert changes.select_files(changed, files) == [
+    assert changes.select_files(changed, [file for file in files if file in list_marked("covers")]) == [
         "tests/site/test_pull.py",
         "tests/lab/test_adopt.py",
         "tests/lab/test_pcs_cluster.py",

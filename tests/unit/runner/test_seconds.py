@@ -17,7 +17,7 @@ def test_a_file_has_its_seconds_without_the_shared_lab_and_none_after_a_failure(
     assert seconds.format_measured([*lines, "3 passed\ntook 5 s: tests/a.py\n"]) == "15 tests/a.py\n"
 
 
-def test_the_last_measurement_takes_the_place_of_an_estimate():
-    table = "# words\n~60 tests/\n~300 tests/b.py\n"
-    renewed = seconds.renew(table, "9 tests/b.py\n4 tests/a.py\n7 tests/b.py\n")
-    assert renewed == "# words\n~60 tests/\n4 tests/a.py\n7 tests/b.py\n"
+def test_the_last_measurement_takes_the_place_of_an_estimate_and_a_deleted_file_goes():
+    table = "# words\n~60 tests/\n~300 tests/seed.py\n5 tests/deleted.py\n"
+    renewed = seconds.renew(table, "9 tests/seed.py\n4 tests/conftest.py\n7 tests/seed.py\n")
+    assert renewed == "# words\n~60 tests/\n4 tests/conftest.py\n7 tests/seed.py\n"

@@ -9,7 +9,9 @@ import sys
 import pytest
 
 from tests.guards.catalogue import read_guards
-from tests.runner import share, tiers
+from tests.runner import at_once, plans, share, tiers
+from tests.runner.__main__ import parse_arguments
+from tests.seed import find_seed
 
 SAMPLE = """\
 import pytest
@@ -61,19 +63,45 @@ def test_the_tests_of_all_guards_are_quick_and_other_stories_are_not():
     assert not tiers.is_quick("tests/unit/test_a.py::test_b", {"system"})
 
 
-@pytest.mark.parametrize("listed", [*tiers.SIMULATED, *tiers.PUSHED_DOWN])
-def test_what_is_listed_exists(checkout, listed):
-    file, _, name = listed.partition("::")
-    assert f"def {name or 'test_'}" in (checkout / file).read_text()
-
-
-@pytest.mark.parametrize("first_seed", [0, 1, 17])
-def test_each_test_has_its_turn_in_one_round(first_seed):
+def test_a_seed_chooses_its_own_share_and_each_test_has_its_turn():
     tests = [f"test_{number}" for number in range(50)]
-    turns = [share.choose(tests, 7, first_seed + turn) for turn in range(8)]
+    turns = [share.choose(tests, 7, seed) for seed in range(60)]
     assert {len(turn) for turn in turns} == {7}
     assert set().union(*turns) == set(tests)
-    assert share.choose(reversed(tests), 7, first_seed) == turns[0]
+    assert share.choose(reversed(tests), 7, 0) == turns[0]
+
+
+def test_the_seed_changes_with_the_code_of_the_commit_alone(tmp_path):
+    def commit(script):
+        git = "git -c user.name=a -c user.email=a@example.org -c commit.gpgsign=no"
+        subprocess.run(["sh", "-ec", f"{script}; git add .; {git} commit -qm a"], cwd=tmp_path, check=True)
+        return find_seed(tmp_path)
+
+    assert find_seed(tmp_path) == 0
+    first = commit("git init -q; mkdir kvmha; touch kvmha/a.py")
+    assert commit("touch README.md") == first
+    assert commit("touch kvmha/b.py") not in (0, first)
+
+
+@pytest.mark.parametrize(
+    ("typed", "marks", "has_lab"),
+    [
+        ("--quick -x", "quick and not system", False),
+        ("--python 3.9 tests/sim", f"{plans.ORDINARY} and not system", False),
+        ("tests/site/test_pull.py::test_a -k b", plans.ORDINARY, False),
+        ("--all tests/lab/test_stop.py", plans.ALL, True),
+        ("-k stop", plans.ORDINARY, True),
+        ("--vagrant", "vagrant and machine", True),
+        ("--vagrant --all tests/lab", "vagrant", True),
+    ],
+)
+def test_what_is_typed_chooses_the_marks(checkout, monkeypatch, typed, marks, has_lab):
+    monkeypatch.chdir(checkout)
+    options, words = parse_arguments(typed.split())
+    chosen = at_once.choose_arguments(options, words)
+    assert options.is_at_once
+    assert chosen[chosen.index("-m") + 1 :] == [marks, *words]
+    assert at_once.needs_lab(options, words) == has_lab
 
 
 def test_a_file_of_long_tests_gets_no_turn():

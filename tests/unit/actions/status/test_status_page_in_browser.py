@@ -16,6 +16,7 @@ from tests.unit.policy.test_protection import NODES, NOW, WEB1, WHOLE
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(browser.why_not() is not None, reason=str(browser.why_not())),
+    pytest.mark.covers("kvmha/actions/status/", "kvmha/cluster/html/"),
 ]
 
 LONG = "a-guest-whose-name-is-longer-than-most-of-them"

@@ -23,6 +23,8 @@ from kvmha.policy.backup_plan import BackupSettings
 from kvmha.tools.restic import RepositoryLockedError, RepositoryMissingError, ResticError
 from tests.backup_workplace import MIB, PIECE, leftovers
 
+pytestmark = pytest.mark.covers("kvmha/actions/backup_store/", "kvmha/tools/restic/")
+
 FILES = len(b"<domain/>")
 
 

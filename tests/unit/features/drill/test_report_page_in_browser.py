@@ -14,6 +14,7 @@ from tests.unit.features.drill.test_reports import run
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(browser.why_not() is not None, reason=str(browser.why_not())),
+    pytest.mark.covers("kvmha/cluster/html/", "kvmha/features/drill/"),
 ]
 
 LONG = "a-guest-whose-name-is-longer-than-most-of-them"

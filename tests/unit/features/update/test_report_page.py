@@ -10,6 +10,8 @@ from kvmha.policy.package_updates import PackageUpdate
 from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from tests import browser
 
+pytestmark = pytest.mark.covers("kvmha/cluster/html/", "kvmha/features/update/")
+
 UPDATES = tuple(
     PackageUpdate(name=f"a-library-with-a-long-name-{number}", version=f"2:1.{number}+dfsg-7~deb12u3", installed="1.0")
     for number in range(40)
