@@ -8,22 +8,18 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.errors import UNCHANGED, UserError
+from kvmha.host import Host
 from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.libvirt import hook
 from kvmha.tools.linux.useradd import add_service_user
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from kvmha.host import Host
 
 LIBRARY = Path(kvmha.__file__).resolve().parent
 

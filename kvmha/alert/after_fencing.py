@@ -8,17 +8,13 @@ from __future__ import annotations
 
 import sys
 import threading
-from typing import TYPE_CHECKING
+from typing import NoReturn
 
 from kvmha.alert import configuration_version, fence_race
 from kvmha.alert.unfenced import UnfencedAlerts
 from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import crm_mon, lost_nodes
-
-if TYPE_CHECKING:
-    from typing import NoReturn
-
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 TIMEOUT_S = 30.0
 

@@ -14,14 +14,11 @@ from __future__ import annotations
 
 import contextlib
 import re
-from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
+from kvmha.host import Host
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 TIMEOUT_S = 30.0
 

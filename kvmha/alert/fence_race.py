@@ -12,26 +12,21 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha import system_log
 from kvmha.alert import silent_devices
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import FenceDevice
 from kvmha.errors import UserError
-from kvmha.host import SIGKILL, CommandError
+from kvmha.host import SIGKILL, CommandError, Host
 from kvmha.nodes import fencing_request
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.network_links import why_link_cut
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.linux import processes
 from kvmha.tools.network import network_path, rtnetlink
 from kvmha.tools.pacemaker import crm_mon
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import FenceDevice
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 HEAD_START_S = 180.0
 """From the return of the carrier: a switch may forward only a minute or two later, and an attempt takes up to one."""

@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
 
 from kvmha import alert
 from kvmha.alert import Alert, channels
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.formats import format_count
 from kvmha.tools import alert_conf
+from kvmha.tools.alert_conf import Channels
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
     from kvmha.alert.channels import Decision
-    from kvmha.host import Host
-    from kvmha.tools.alert_conf import Channels
 
 LINES_SHOWN = 20
 """Lines of one summary; the journal has every alert."""

@@ -20,7 +20,8 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import NoReturn
 
 from kvmha import alert
 from kvmha.alert import Alert, transient_standby
@@ -31,13 +32,8 @@ from kvmha.policy import shutdown
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import NoReturn
-
-    from kvmha.tools.pacemaker.cib import Cib
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
+from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
 
 # Pacemaker's variables for a fencing (*Pacemaker Explained*, Alerts). CRM_alert_task has no action there, but
 # "st_notify_fence" (seen with 2.1.5): only the history tells whether it was a reboot.

@@ -6,18 +6,13 @@ Silence is a hint and no proof, as a firewall may let only a device's own protoc
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha import module_finder
-from kvmha.host import CommandTimeout
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import FenceDevice
+from kvmha.host import CommandTimeout, Host
 from kvmha.tools.network import service_probe
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import FenceDevice
-    from kvmha.host import Host
 
 PORT = 443
 """Any port shows that a device is there. Not its agent's: some power strips have one session only."""

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha import alert
 from kvmha.alert import silent_devices
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 KIND = "node-not-fenced"
 

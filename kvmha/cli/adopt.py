@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING
 
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_plan, adopt_steps, live_plan
+from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
+from kvmha.features.adopt.adopt_steps import Proof
 from kvmha.features.adopt.run import run_adoption
+from kvmha.host import Host
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
-    from kvmha.features.adopt.adopt_steps import Proof
-    from kvmha.host import Host
 
 
 def handler(args: argparse.Namespace, host: Host) -> int:

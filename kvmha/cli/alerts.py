@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.alert import held_back
 from kvmha.cli import output
 from kvmha.cli.arguments import add_change_options
+from kvmha.host import Host
 from kvmha.tools import alert_conf
 
 if TYPE_CHECKING:
     import argparse
-    from typing import Any
 
-    from kvmha.host import Host
 
 UNDELIVERED = 1
 """The exit code where a recipient could not be reached."""

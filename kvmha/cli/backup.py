@@ -2,29 +2,24 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.actions.backup_store import repository
 from kvmha.cli import output
 from kvmha.cli.backup_choice import format_ahead, format_disks, read_settings
 from kvmha.features.backup.backup_status import read_status
+from kvmha.host import Host
 from kvmha.policy import backup_records, backup_upkeep
-from kvmha.policy.backup_upkeep import format_done
+from kvmha.policy.backup_plan import GuestBackupState
+from kvmha.policy.backup_upkeep import RepositoryState, format_done
 from kvmha.policy.formats import format_age
 from kvmha.policy.renamed_backups import is_same_guest
+from kvmha.policy.stored_backups import Backup
 from kvmha.policy.units import DAY_S
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import GuestBackupState
-    from kvmha.policy.backup_upkeep import RepositoryState
-    from kvmha.policy.stored_backups import Backup
 
 NOT_WELL = 1
 """The exit code if a guest has no backup, or one that is too old."""

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import json
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha import dates
 from kvmha.actions.backup_store import cluster_records, repository, stored_disks
@@ -15,18 +16,13 @@ from kvmha.cli.output import ChangeReport
 from kvmha.cli.times import parse_period
 from kvmha.cluster.description import backup_settings, site_yaml
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy.backup_plan import PASSWORD_FILE, BackupSettings
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.formats import format_age, format_bytes
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 
 def read_settings(args: argparse.Namespace, host: Host, settings: BackupSettings | None = None) -> BackupSettings:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import argparse
 import getpass
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.cli import output
@@ -13,16 +13,12 @@ from kvmha.cli.backup_choice import choose, format_backup
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.features.restore import single_files
+from kvmha.host import Host
 from kvmha.interruption import Interruptible
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.record import plain
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
-    from kvmha.tools.guest_images.guestfs import Entry, GuestFiles
+from kvmha.tools.guest_images.guestfs import Entry, GuestFiles
 
 
 def get_files(args: argparse.Namespace, host: Host) -> int:

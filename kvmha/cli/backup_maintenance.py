@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
+from collections.abc import Sequence
 
 from kvmha import dates
 from kvmha.actions.backup_store import cluster_records
@@ -12,14 +13,9 @@ from kvmha.cluster.description import backup_settings, cluster_yaml, site_yaml
 from kvmha.errors import UserError
 from kvmha.features.backup import maintenance
 from kvmha.features.backup.manual_removal import remove_backups
+from kvmha.host import Host
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
 
 DAMAGED = 1
 

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.features.backup.proof import prove_guest
+from kvmha.host import Host
 from kvmha.record import plain
 from kvmha.tools.network import service_probe
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 FAILED = 1
 

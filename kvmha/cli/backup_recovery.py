@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import math
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.actions.backup_store import cluster_records, repository
@@ -19,22 +19,15 @@ from kvmha.cli.backup_choice import (
     read_settings,
 )
 from kvmha.cli.change_options import make_options
-from kvmha.cli.output import print_progress, start_report
+from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.features.restore import cluster_restore, guest_restore, old_description
-from kvmha.features.restore.cluster_restore import ALL, LEFT_OUT, ClusterRestore
-from kvmha.features.restore.stored_cluster import StoredCluster
+from kvmha.features.restore.cluster_restore import ALL, LEFT_OUT, ClusterRestore, GuestOutcome
+from kvmha.features.restore.stored_cluster import ListedGuest, StoredCluster
+from kvmha.host import Host
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.cli.output import ChangeReport
-    from kvmha.features.restore.cluster_restore import GuestOutcome
-    from kvmha.features.restore.stored_cluster import ListedGuest
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 FAILED = 1
 

@@ -2,28 +2,23 @@
 
 from __future__ import annotations
 
+import argparse
 import shlex
-from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import stored_disks
 from kvmha.cli.backup_choice import choose, confirm_loss, format_backup
 from kvmha.cli.change_options import make_options
-from kvmha.cli.output import print_progress, start_report
+from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.features.restore.restore_folder import restore_to_folder
 from kvmha.features.restore.restore_in_place import InPlaceOrder, RestoredDisks, restore_in_place
 from kvmha.features.snapshots.undo_snapshot import KEPT_FOR
+from kvmha.host import Host
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.secret_names import hide_logins
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, with_remedy
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.cli.output import ChangeReport
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 
 def restore_guest(args: argparse.Namespace, host: Host) -> int:

@@ -2,28 +2,23 @@
 
 from __future__ import annotations
 
+import argparse
 import os
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.cli.backup_choice import print_json_list
-from kvmha.cli.output import print_progress, start_report
+from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.features.backup import last_backup, manual_run, peer_backup, timer_run
+from kvmha.features.backup.maintenance import MaintenanceProblem
+from kvmha.features.backup.proof_schedule import ProofOutcome
+from kvmha.features.backup.schedule import BackupOutcome
+from kvmha.host import Host
 from kvmha.interruption import Interruptible
 from kvmha.remedy import advise
 from kvmha.tools.systemd import background
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.cli.output import ChangeReport
-    from kvmha.features.backup.maintenance import MaintenanceProblem
-    from kvmha.features.backup.proof_schedule import ProofOutcome
-    from kvmha.features.backup.schedule import BackupOutcome
-    from kvmha.host import Host
 
 FAILED = 1
 

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING
 
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import start_report
 from kvmha.features.migration.balance import Balance
+from kvmha.host import Host
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 
 def handler(args: argparse.Namespace, host: Host) -> int:

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.guest_config.guest_store import ChangeOptions
-from kvmha.cli.output import print_progress
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.cli.output import ChangeReport
-    from kvmha.host import Host
+from kvmha.cli.output import ChangeReport, print_progress
+from kvmha.host import Host
 
 
 def make_options(args: argparse.Namespace, host: Host, command: str, report: ChangeReport) -> ChangeOptions:

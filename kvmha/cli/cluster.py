@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.cli.output import start_report
 from kvmha.cluster.description import cluster_yaml, description_text, output_folder, render, stored_description
 from kvmha.cluster.facts import facts_from_files, first_description
 from kvmha.cluster.state.cluster_source import read_text_file
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.remedy import advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 
 def show_description(args: argparse.Namespace, host: Host) -> int:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
 import json
 import shlex
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.features.apply import apply_plan, apply_steps, difference_commands, host_files, new_cluster
 from kvmha.features.apply.apply_description import Applied, ApplyOptions, apply_file, plan_description
+from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
+from kvmha.features.apply.host_files import HostFiles
+from kvmha.host import Host
 from kvmha.policy.secret_names import HIDDEN, hide_addresses
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
@@ -18,15 +22,7 @@ from kvmha.tools.pacemaker import cib, crmsh, pcs
 from kvmha.tools.pacemaker.cib import definition_changes
 from kvmha.tools.pacemaker.cib import difference as differences
 from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, FENCE_DEVICE
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
-    from kvmha.features.apply.host_files import HostFiles
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib.difference import Difference, FieldChange
+from kvmha.tools.pacemaker.cib.difference import Difference, FieldChange
 
 DIFFERENT = 1
 FAILED = 1

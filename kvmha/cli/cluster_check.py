@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.cli.findings import announce_queries, print_report, print_rules
 from kvmha.cluster import check
 from kvmha.cluster.state import own_facts
 from kvmha.cluster.state.check_facts import CheckSources, gather_cluster_facts
 from kvmha.errors import UserError
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
+from kvmha.host import Host
 
 
 def check_cluster(args: argparse.Namespace, host: Host) -> int:

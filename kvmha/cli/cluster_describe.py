@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.cli.output import start_report
 from kvmha.features.apply.describe_cluster import describe_cluster, write_description
+from kvmha.host import Host
 from kvmha.policy.formats import format_count
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 NEEDS_CORRECTIONS = 1
 

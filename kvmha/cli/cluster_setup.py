@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
 import os
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.cli import cluster_apply
 from kvmha.cli.output import start_report
 from kvmha.features.apply import cluster_setup, node_join
+from kvmha.features.apply.apply_description import ApplyOptions
 from kvmha.features.apply.apply_steps import ApplyError
+from kvmha.features.apply.cluster_setup import SetupResult
 from kvmha.features.apply.host_preparation import CertificateOptions
+from kvmha.host import Host
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Callable
-
-    from kvmha.features.apply.apply_description import ApplyOptions
-    from kvmha.features.apply.cluster_setup import SetupResult
-    from kvmha.host import Host
 
 
 def set_up(args: argparse.Namespace, host: Host) -> int:

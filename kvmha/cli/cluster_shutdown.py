@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
+import argparse
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.features.power.node_shutdown import NodeShutdown
+from kvmha.host import Host
 from kvmha.policy.formats import format_duration
 from kvmha.policy.shutdown import NOTICE_S, format_waves
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
 
 
 def shut_down(args: argparse.Namespace, host: Host) -> int:

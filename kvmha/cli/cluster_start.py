@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.cli.messages import confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.features.power import boot_wait, start
+from kvmha.host import Host
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 INCOMPLETE = 1
 """The exit code if a node has not joined, or a guest does not run."""

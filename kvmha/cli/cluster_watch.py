@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
+import argparse
 import os
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.features.reconcile import failed_migrations, run
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
+from kvmha.host import Host
 
 
 def handler(args: argparse.Namespace, host: Host) -> int:

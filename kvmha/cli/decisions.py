@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha import dates, decision_journal
 from kvmha.errors import UserError
+from kvmha.host import Host
+from kvmha.policy.decisions import Decision
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.policy.decisions import Decision
 
 
 def show(args: argparse.Namespace, host: Host) -> int:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.actions.guest_config.guest_store import ChangeOptions
@@ -11,15 +11,11 @@ from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_table, start_report
 from kvmha.errors import UserError
 from kvmha.features.guests.disks import add, grow, move, overview, remove
+from kvmha.features.guests.disks.changed_guest import DiskOutcome
+from kvmha.host import Host
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 from kvmha.remedy import about, advise
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.features.guests.disks.changed_guest import DiskOutcome
-    from kvmha.host import Host
 
 MOST_MIB_S = 1 << 20
 

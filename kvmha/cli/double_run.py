@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.cli.messages import own_node
+from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.errors import UserError
 from kvmha.features.drill import double_run
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.cluster.downtime.drill_records import Breach
-    from kvmha.host import Host
 
 FOUND_OR_UNKNOWN = 1
 """The exit code if a guest was active twice, or might have been: a node was never reached."""

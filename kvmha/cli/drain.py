@@ -5,20 +5,24 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.output import ChangeReport
 from kvmha.errors import UserError
-from kvmha.features.migration.drain import Drain, claim_node, name_other_domains, plan_drain, refuse_paused
+from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.drain import (
+    Drain,
+    DrainResult,
+    PlannedDrain,
+    claim_node,
+    name_other_domains,
+    plan_drain,
+    refuse_paused,
+)
+from kvmha.host import Host
 from kvmha.policy.formats import format_count
 from kvmha.record import plain
 from kvmha.remedy import join
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.features.migration.drain import DrainResult, PlannedDrain
-    from kvmha.host import Host
 
 
 def handler(args: argparse.Namespace, host: Host) -> int:

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.output import start_report
 from kvmha.cluster.description import output_folder
 from kvmha.features.guests import export
+from kvmha.host import Host
 from kvmha.tools.kubevirt import manifests
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 
 def export_guest(args: argparse.Namespace, host: Host) -> int:

@@ -2,31 +2,27 @@
 
 from __future__ import annotations
 
+import argparse
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.cli import output
 from kvmha.cli.drill import report
 from kvmha.cli.drill.run import TerminalOperator, plan_as_json
 from kvmha.cli.messages import own_node
 from kvmha.cluster.downtime.drill_records import PASSED
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError
 from kvmha.features.drill import fence_proof
 from kvmha.features.power.start import power_on_fenced
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import fencing_proof, level_proofs
+from kvmha.policy.fencing_proof import PathProof
 from kvmha.policy.formats import format_age
+from kvmha.policy.level_proofs import LevelProof
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.policy.fencing_proof import PathProof
-    from kvmha.policy.level_proofs import LevelProof
 
 MAYBE_OFF = 1
 """The exit code if a node may still be without power."""

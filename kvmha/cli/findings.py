@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import json
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
 
 from kvmha.cluster import check
+from kvmha.cluster.check import Finding, Report, Rule
 from kvmha.policy.formats import format_count, format_first
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-    from typing import Any
-
-    from kvmha.cluster.check import Finding, Report, Rule
 
 HAS_ERRORS = 1
 """The exit code if there is a finding of the severity error."""

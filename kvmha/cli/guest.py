@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+import argparse
 import difflib
 import functools
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.actions.admission import safety
@@ -14,18 +14,14 @@ from kvmha.actions.command_frame import claims, unfinished
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.output import print_table
 from kvmha.features.guests import console, details, load, overview, undo
+from kvmha.features.guests.overview import GuestOverview
+from kvmha.host import Host
 from kvmha.nodes import relayed_messages
 from kvmha.policy import run_state
+from kvmha.policy.guest_load import GuestLoad
 from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
 from kvmha.tools.domain import boot_order, differences, editor, next_start
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.features.guests.overview import GuestOverview
-    from kvmha.host import Host
-    from kvmha.policy.guest_load import GuestLoad
 
 
 def list_guests(args: argparse.Namespace, host: Host) -> int:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
-from typing import TYPE_CHECKING
 
+from kvmha.actions.guest_config.addition import Addition
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data import running_guest
 from kvmha.cli.change_options import make_options
@@ -13,14 +14,9 @@ from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_steps
 from kvmha.features.guests import add, power, remove, run_states, take, undo, update_definition
+from kvmha.host import Host
 from kvmha.record import plain
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.actions.guest_config.addition import Addition
-    from kvmha.host import Host
 
 FAILED = 1
 REFUSED = 2

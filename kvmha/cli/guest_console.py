@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
 import os
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.guests import console, console_holder
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
+from kvmha.host import Host
 
 VNC_PORT = 5900
 

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
+from kvmha.actions.guest_config.addition import Addition
 from kvmha.cli.change_options import make_options
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.features.guests import clone, create
+from kvmha.host import Host
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.actions.guest_config.addition import Addition
-    from kvmha.host import Host
 
 FAILED = 1
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.guest_config import guest_ports
@@ -12,14 +12,10 @@ from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
 from kvmha.errors import UserError
 from kvmha.features.guests import cdrom, details, nic, overview
+from kvmha.features.guests.details import ShownInterface
+from kvmha.host import Host
 from kvmha.record import plain
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.features.guests.details import ShownInterface
-    from kvmha.host import Host
 
 
 def change_medium(args: argparse.Namespace, host: Host) -> int:

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, start_report
 from kvmha.features.imports.guest_import import ImportOrder, import_guest
+from kvmha.host import Host
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 FAILED = 1
 

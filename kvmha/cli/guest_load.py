@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.features.guests import load
+from kvmha.host import Host
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.guest_load import GuestLoad
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
-    from kvmha.policy.guest_load import GuestLoad
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.cli.output import start_report
 from kvmha.features.guests import pause
+from kvmha.host import Host
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

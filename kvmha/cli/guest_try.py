@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.cli import backup_choice
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.features.restore.trial import TrialGuest, try_guests
+from kvmha.host import Host
 from kvmha.policy import units
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 FAILED = 1
 

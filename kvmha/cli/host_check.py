@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.cli.findings import announce_queries, print_report, print_rules
 from kvmha.cluster.check.hosts import HOST_RULES, check_hosts
 from kvmha.cluster.state.check_facts import gather_hosts_facts
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
+from kvmha.host import Host
 
 
 def check_host(args: argparse.Namespace, host: Host) -> int:

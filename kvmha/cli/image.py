@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
 import json
-from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.actions.command_frame.secret_input import read_secret
@@ -15,13 +15,9 @@ from kvmha.actions.images.remove import remove_image
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 
 def add(args: argparse.Namespace, host: Host) -> int:

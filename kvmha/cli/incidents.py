@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
 from typing import TYPE_CHECKING
@@ -9,13 +10,11 @@ from typing import TYPE_CHECKING
 from kvmha.cli import output
 from kvmha.errors import UserError
 from kvmha.features.incidents import page, store
+from kvmha.features.incidents.store import Incident
 from kvmha.record import plain
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.features.incidents.store import Incident
     from kvmha.host import Host
 
 COLUMNS = ("incident", "when", "what")

@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any
 
 from kvmha.cli import lab_demo
 from kvmha.cli.arguments import add_change_options
@@ -15,9 +16,6 @@ from kvmha.host import Host
 from kvmha.policy.formats import format_list
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
     from kvmha.lab.lab import Lab
 
     Subparsers = argparse._SubParsersAction[argparse.ArgumentParser]

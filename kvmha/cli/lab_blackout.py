@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
+import argparse
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
-from kvmha.policy.blackout import find_problems
+from kvmha.policy.blackout import Blackout, find_problems
 from kvmha.record import plain
 
 if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator
-
     from kvmha.host import Host
-    from kvmha.policy.blackout import Blackout
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 from kvmha.host import Host
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    Progress = Callable[[str, str], None]
+Progress = Callable[[str, str], None]
 
 
 class PhaseTimes:

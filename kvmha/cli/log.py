@@ -2,28 +2,24 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import json
 import re
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.cli import output
 from kvmha.cli.times import parse_period
 from kvmha.cluster.state.guest_log import select_guest_lines
 from kvmha.errors import UserError, no_such
+from kvmha.host import Host
 from kvmha.nodes import journals
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
 from kvmha.policy.units import parse_duration
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
-    from kvmha.tools.systemd.cluster_log import LogLine
+from kvmha.tools.systemd.cluster_log import LogLine
 
 INCOMPLETE = 1
 """The exit code if a node could not be read."""

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
 
 
 def own_node(host: Host, nodes: Iterable[str]) -> str:

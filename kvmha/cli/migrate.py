@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.actions.replication.storage_report import StorageCheck, check_report_path
 from kvmha.cli.migration_progress import TerminalReporter, format_result
@@ -14,16 +13,14 @@ from kvmha.cli.preflight import print_prediction, target_of
 from kvmha.cli.storage_report import print_checks
 from kvmha.errors import UserError
 from kvmha.features.migration import disk_report, manual_move
+from kvmha.features.migration.migrate import MigrationResult, PlannedMigration
 from kvmha.features.migration.pacemaker_move import STAYED
 from kvmha.features.migration.preflight import VERDICTS
+from kvmha.host import Host
 from kvmha.policy import migration_devices
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.migrate import MigrationResult, PlannedMigration
-    from kvmha.host import Host
-    from kvmha.policy.migration_prediction import MigrationPrediction
 
 
 def handler(args: argparse.Namespace, host: Host) -> int:

@@ -4,21 +4,16 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Any
 
 from kvmha.features.migration import pacemaker_move
-from kvmha.features.migration.pacemaker_move import MOVED, MOVING
+from kvmha.features.migration.pacemaker_move import MOVED, MOVING, PacemakerMove
 from kvmha.features.migration.supervision import Reporter
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from contextlib import AbstractContextManager
-    from typing import Any
-
-    from kvmha.features.migration.pacemaker_move import PacemakerMove
-    from kvmha.host import Host
-    from kvmha.policy.migration_prediction import MigrationPrediction
-    from kvmha.tools.libvirt import Progress
+from kvmha.host import Host
+from kvmha.policy.migration_prediction import MigrationPrediction
+from kvmha.tools.libvirt import Progress
 
 LINE_INTERVAL = 5.0
 """Seconds between two lines where there is no terminal."""

@@ -6,6 +6,7 @@ import json
 import shutil
 import sys
 import textwrap
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.record import plain
@@ -13,7 +14,6 @@ from kvmha.remedy import Advice, remedies_of
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterable, Sequence
 
 FIXED_SPACE = "\0"
 """Stands for a space at which no line is broken."""

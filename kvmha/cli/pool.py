@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import json
 import re
 import sys
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import stored_samples
@@ -13,15 +15,12 @@ from kvmha.cli import output
 from kvmha.errors import UserError, no_such
 from kvmha.policy import pool_state
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.pool_state import PoolState
 from kvmha.policy.protection import WELL
 from kvmha.record import plain
 
 if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterable
-
     from kvmha.host import Host
-    from kvmha.policy.pool_state import PoolState
 
 FAILED = 1
 

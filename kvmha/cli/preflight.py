@@ -5,19 +5,16 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.migration import movability
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.preflight import VERDICTS
+from kvmha.host import Host
 from kvmha.policy import migration_devices
+from kvmha.policy.migration_prediction import MigrationPrediction
+from kvmha.policy.migration_preflight import Preflight
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.migration_prediction import MigrationPrediction
-    from kvmha.policy.migration_preflight import Preflight
 
 EXIT_CODES = {migration_devices.LIVE: 0, migration_devices.COLD: 1, migration_devices.REFUSED: 1}
 

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cluster.whatif.quorum import format_verdict, judge_partitions
+from kvmha.host import Host
+from kvmha.policy.quorum import SplitJudgement
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.quorum import SplitJudgement
-    from kvmha.tools.corosync.corosync_quorumtool import Votes
+from kvmha.tools.corosync.corosync_quorumtool import Votes
 
 NO_QUORUM = 1
 """The exit code if no partition has quorum, or corosync does not start with such a file."""

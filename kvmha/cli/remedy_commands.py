@@ -8,16 +8,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import io
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
 from kvmha.cli import main
-from kvmha.remedy import remedies_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    from kvmha.remedy import Remedy
+from kvmha.remedy import Remedy, remedies_of
 
 ONLY_SHOW = ("--dry-run", "--show", "alerts")
 """With one of these a verb that has a dry run changes nothing."""

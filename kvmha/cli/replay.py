@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
 
 from kvmha import decision_journal
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy import decisions
 from kvmha.record import plain
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 DIFFERENT = 1
 

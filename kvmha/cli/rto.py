@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.actions.status import check_table, recovery_limits
 from kvmha.actions.status.cluster_status import gather_status
 from kvmha.cli import cluster_options, output
 from kvmha.cluster.downtime import outage_history
+from kvmha.host import Host
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_age, format_seconds
 from kvmha.policy.protection import WELL
-from kvmha.policy.recovery_objectives import BREAKS, KEEPS, NOT_PROMISED, UNKNOWN
+from kvmha.policy.recovery_objectives import BREAKS, KEEPS, NOT_PROMISED, UNKNOWN, MeasuredRecovery, RecoveryObjective
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.recovery_objectives import MeasuredRecovery, RecoveryObjective
 
 PROMISE_BROKEN = 1
 """The exit code if a recovery limit would not be kept."""

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.features.site import forget, this_site
+from kvmha.features.site.standby import Standby
+from kvmha.host import Host
 from kvmha.policy.site import TAKEN, list_disks
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.features.site.standby import Standby
-    from kvmha.host import Host
 
 
 def _keep_guest(args: argparse.Namespace, report: ChangeReport, standby: Standby) -> int:

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.cli.backup_choice import parse_until
 from kvmha.errors import UserError
 from kvmha.features.site.earlier_point import EarlierPoints
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.features.site.standby import Standby
+from kvmha.features.site.standby import Standby
 
 
 def parse_points(args: argparse.Namespace, standby: Standby) -> EarlierPoints:

@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
 
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.features.site import pull_task, pull_timer, this_site
-from kvmha.features.site.pull_round import FAILED, UPDATED, PullRound
-from kvmha.host import CommandMissing
+from kvmha.features.site.pull_round import FAILED, UPDATED, PullOutcome, PullRound
+from kvmha.host import CommandMissing, Host
 from kvmha.policy.site import format_slow_line
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Callable, Iterable
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.features.site.pull_round import PullOutcome
-    from kvmha.host import Host
 
 
 def _run(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import argparse
 import os
-from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.cli.output import start_report
@@ -13,12 +13,8 @@ from kvmha.errors import UserError
 from kvmha.features.site import rehearsal_page
 from kvmha.features.site.rehearsal_run import rehearse
 from kvmha.features.site.this_site import open_standby
+from kvmha.host import Host
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 FAILED = 1
 

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.status.second_site import gather_site
 from kvmha.cli import output
+from kvmha.host import Host
 from kvmha.policy import site_status
 from kvmha.policy.protection import WELL
 from kvmha.policy.site import format_loss
+from kvmha.policy.site_status import SiteStatus
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.site_status import SiteStatus
 
 NOT_WELL = 1
 

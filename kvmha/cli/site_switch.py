@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import os
 import sys
@@ -10,15 +11,13 @@ from typing import TYPE_CHECKING
 from kvmha.cli.messages import check_confirmation, confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.interruption import Interruptible
+from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import STANDBY
 
 if TYPE_CHECKING:
-    import argparse
-
     from kvmha.features.site.guest_moves import MoveRequest, MoveResult
-    from kvmha.host import Host
-    from kvmha.policy.site_messages import Arrival
 
 LONGEST_WAIT_S = 86_400
 

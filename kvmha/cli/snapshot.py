@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
 
 from kvmha import dates
+from kvmha.actions.guest_data.snapshot_create import NewSnapshot
 from kvmha.cli import output
 from kvmha.cli.backup_choice import confirm_loss
 from kvmha.cli.change_options import make_options
@@ -15,22 +17,14 @@ from kvmha.cli.output import start_report
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.snapshots import new_snapshot, reversible_restore, snapshot_records, snapshot_restore
-from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, find_node
+from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, ListedSnapshot, find_node
 from kvmha.features.snapshots.snapshot_timer import SnapshotTimer
+from kvmha.host import Host
 from kvmha.nodes import own_name
-from kvmha.policy.disk_snapshots import MANUAL
+from kvmha.policy.disk_snapshots import MANUAL, DiskSnapshot
 from kvmha.policy.formats import format_bytes
 from kvmha.record import plain
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterable, Sequence
-
-    from kvmha.actions.guest_data.snapshot_create import NewSnapshot
-    from kvmha.features.snapshots.cluster_snapshots import ListedSnapshot
-    from kvmha.host import Host
-    from kvmha.policy.disk_snapshots import DiskSnapshot
 
 FAILED = 1
 

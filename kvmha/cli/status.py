@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import json
 import sys
 import time
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha import dates
 from kvmha.actions.status.cluster_status import gather_status, watch_status
 from kvmha.actions.status.status_feed import StatusFeed, format_status
 from kvmha.cli import cluster_options
 from kvmha.errors import UserError
+from kvmha.host import Host
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import WELL
-
-if TYPE_CHECKING:
-    import argparse
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.recovery_objectives import MeasuredRecovery
+from kvmha.policy.recovery_objectives import MeasuredRecovery
 
 NOT_WELL = 1
 """The exit code if anything is not well."""

@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 import textwrap
-from typing import TYPE_CHECKING
 
 from rich.console import Group
 from rich.table import Table
 from rich.text import Text
 
-from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
-
-if TYPE_CHECKING:
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import GuestProtection, ProtectionPoint, ProtectionStatus
+from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST, ClusterSnapshot
+from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, GuestProtection, ProtectionPoint, ProtectionStatus
 
 STYLES = {WELL: "green", REDUCED: "yellow", BAD: "bold red", UNKNOWN: "yellow"}
 

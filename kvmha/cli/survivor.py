@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
+from collections.abc import Iterator
 
 from kvmha.cli import cluster_options
 from kvmha.cli.output import start_report
 from kvmha.cluster.whatif import survivor
 from kvmha.errors import UserError
 from kvmha.features.reconcile.fence_delays import apply_delays, plan_for_timer
-from kvmha.policy.survivor import CHANGE, KEEP
+from kvmha.host import Host
+from kvmha.policy.survivor import CHANGE, KEEP, SurvivorDecision
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.survivor import SurvivorDecision
 
 WRONG_SURVIVOR = 1
 """The exit code if another node than the right one would survive, and nothing was changed."""

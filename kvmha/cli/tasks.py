@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.actions.command_frame import cluster_tasks, tasks
 from kvmha.cli.output import print_table
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.formats import format_duration
 from kvmha.policy.unfinished_work import describe
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 COLUMNS = ("started", "time", "node", "user", "command", "result")
 

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING
 
 from kvmha.cli.output import start_report
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.drain import undrain
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 
 def handler(args: argparse.Namespace, host: Host) -> int:

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.cli.update_lines import plan_lines, status_lines
 from kvmha.cluster.html.report_file import write_report
 from kvmha.features.update import handover, node_membership, report_page
 from kvmha.features.update import plan as update_plan
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.update_run import STOPPED
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 OBSTRUCTED = 1
 """The exit code of a plan that something speaks against."""

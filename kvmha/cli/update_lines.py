@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha import dates
 from kvmha.policy import update_run
 from kvmha.policy.formats import format_count, format_duration
+from kvmha.policy.package_updates import PackageUpdate
+from kvmha.policy.update_plan import NodeUpdatePlan
+from kvmha.policy.update_run import UpdateRun
 from kvmha.remedy import advise, with_remedy
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
     from kvmha.policy.drill_gates import Gate
-    from kvmha.policy.package_updates import PackageUpdate
-    from kvmha.policy.update_plan import NodeUpdatePlan
-    from kvmha.policy.update_run import UpdateRun
 
 
 def plan_lines(plans: Sequence[NodeUpdatePlan], closed: Sequence[Gate]) -> Iterator[str]:

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import sys
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.cli.migration_progress import TerminalReporter
 from kvmha.cli.update_lines import difference_lines, plan_lines, status_lines
 from kvmha.features.update import rolling_update
-from kvmha.features.update.rolling_update import RollingUpdate, UpdateRequest
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.features.update.rolling_update import UpdateResult
-    from kvmha.host import Host
+from kvmha.features.update.rolling_update import RollingUpdate, UpdateRequest, UpdateResult
+from kvmha.host import Host
 
 
 def run_update(args: argparse.Namespace, host: Host) -> int:

@@ -16,14 +16,11 @@ import signal
 import stat
 import sys
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
+from typing import Any, TextIO
 
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import HIDDEN, hide_addresses, is_secret
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from typing import Any, TextIO
 
 # Not kvmha log: nobody answers for what other programs write to the journal. Not the text of guest show: it has the
 # definition.

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.cli import cluster_options, output
 from kvmha.cluster.whatif import prediction, report, timeline_svg
+from kvmha.host import Host
+from kvmha.policy.whatif_answer import Answer
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
-    from kvmha.policy.whatif_answer import Answer
 
 NOT_ALL_BACK = 1
 """The exit code if the plan would not work in reality, or a guest would not be recovered."""

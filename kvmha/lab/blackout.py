@@ -8,11 +8,14 @@ from __future__ import annotations
 import contextlib
 import json
 import socket
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from kvmha.cluster.downtime.write_check import LINES, Writers, WriteService
+from kvmha.host import Host
 from kvmha.lab.guest import parse_answer
 from kvmha.lab.guest_service import PORT
+from kvmha.lab.lab import Lab
 from kvmha.lab.plan import LabError
 from kvmha.lab.process_watch import ProcessWatch
 from kvmha.policy.blackout import Blackout, GuestTimes
@@ -22,13 +25,6 @@ from kvmha.tools.network.service_clients import SERVICE, Clients, ProbeTarget
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import guest_order
 from kvmha.tools.systemd import cluster_log
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.lab.lab import Lab
 
 # Seconds for the shutdown, and again for the start. They end a drill that went wrong, and measure nothing.
 LIMIT_S = 300.0

@@ -8,14 +8,10 @@ not answer the cipher-suite query, so that ipmitool waits ten seconds for it unl
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.lab import emulators, redfish
-from kvmha.lab.plan import BMC_PASSWORD, BMC_USER
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan, NodePlan
+from kvmha.lab.plan import BMC_PASSWORD, BMC_USER, LabPlan, NodePlan
 
 # power_wait is what a slow BMC needs between a switch and the next question; the simulator answers when it is done.
 FENCING_OPTIONS = {"username": BMC_USER, "password": BMC_PASSWORD, "lanplus": 1, "cipher": 3, "power_wait": 0}

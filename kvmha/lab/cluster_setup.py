@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.cluster.description.resource_ids import fence_device_id
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.lab import bmc, command_output, nfs, redfish, root_ssh, uml, uml_cluster_setup, vagrant
 from kvmha.lab.guest import CONFIG_FOLDER, MEMORY_MIB
+from kvmha.lab.image import Progress
 from kvmha.lab.plan import (
     COMMUNITY,
     CONTAINER,
@@ -26,14 +27,13 @@ from kvmha.lab.plan import (
     UML,
     VAGRANT,
     LabError,
+    LabPlan,
+    NodePlan,
 )
 from kvmha.tools.pacemaker import crm_mon
 
 if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.image import Progress
     from kvmha.lab.lab import Lab
-    from kvmha.lab.plan import LabPlan, NodePlan
 
 FLOATING_IP = "vip"
 NODE_FOLDER = "/root/kvmha-cluster"

@@ -4,14 +4,9 @@ from __future__ import annotations
 
 import os
 import select
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-from kvmha.host import SIGKILL, CommandTimeout
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
+from kvmha.host import SIGKILL, CommandTimeout, Host
 
 EXIT_TIMEOUT_S = 10.0
 """Seconds for a command to end after it has closed its output, on a busy machine."""

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.lab import network
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.node_base import NodeBase
-    from kvmha.lab.plan import LabPlan, NodePlan
+from kvmha.lab.node_base import NodeBase
+from kvmha.lab.plan import LabPlan, NodePlan
 
 # Runs in a mount namespace of its own, so that no mount of a node is ever seen on the machine or outlives the node.
 # There it puts a version 2 cgroup hierarchy in place, whatever the machine has: nspawn and the node's systemd then need

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 from kvmha.host import Host
 from kvmha.lab.cluster_setup import FLOATING_IP
@@ -15,11 +16,7 @@ from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 GUEST = "web1"
 """The guest that moves; the floating IP follows it."""

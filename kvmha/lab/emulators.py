@@ -9,18 +9,12 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import kvmha
-from kvmha.host import SIGKILL
+from kvmha.host import SIGKILL, Host
 from kvmha.lab import network, nodes
-from kvmha.lab.plan import MARK, LabError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan
+from kvmha.lab.plan import MARK, LabError, LabPlan
 
 LISTEN_TIMEOUT_S = 120.0
 

@@ -10,19 +10,13 @@ import base64
 import hashlib
 import os
 import shutil
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.lab import initramfs
-from kvmha.lab.image import isolated_argv
+from kvmha.lab.image import Image, Progress, isolated_argv
 from kvmha.lab.lock import Lock
-from kvmha.lab.plan import LabError
+from kvmha.lab.plan import GuestPlan, LabError
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.image import Image, Progress
-    from kvmha.lab.plan import GuestPlan
 
 FOLDER = "/var/lib/kvmha/guest"
 """Where a node has the guest's kernel and initramfs."""

@@ -4,16 +4,11 @@ from __future__ import annotations
 
 import os
 import tempfile
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.lab import image, redfish, uml, vagrant, vagrant_box
-from kvmha.lab.plan import CONTAINER, SIZES, UML, VAGRANT, cache_folder
+from kvmha.lab.plan import CONTAINER, SIZES, UML, VAGRANT, LabPlan, cache_folder
 from kvmha.policy.units import GIB, MIB
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan
 
 NODE_MEMORY = GIB
 LAB_SPACE = GIB

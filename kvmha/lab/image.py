@@ -11,21 +11,16 @@ import glob
 import os
 import re
 import shutil
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.lab import command_output, image_packages, initramfs
 from kvmha.lab.lock import Lock
 from kvmha.lab.plan import LabError, cache_folder, state_folder
 from kvmha.policy.units import GIB
 from kvmha.record import Record
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-
-    Progress = Callable[[str, str], None]
+Progress = Callable[[str, str], None]
 
 IMAGE_SPACE = 3 * GIB
 BUILD_TIMEOUT_S = 1800.0

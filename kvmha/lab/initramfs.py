@@ -6,12 +6,9 @@ import lzma
 import os
 import re
 import stat
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 
 class Entry(Record):

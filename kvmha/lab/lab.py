@@ -9,9 +9,9 @@ from __future__ import annotations
 import json
 import os
 import shutil
-from typing import TYPE_CHECKING
+from typing import Any
 
-from kvmha.host import PATH
+from kvmha.host import PATH, Completed, Host
 from kvmha.lab import (
     bmc,
     guest,
@@ -36,6 +36,7 @@ from kvmha.lab.host_requirements import (
     rack_error,
     vagrant_error,
 )
+from kvmha.lab.image import Progress
 from kvmha.lab.lock import Lock
 from kvmha.lab.node_base import NodeBase, write_node_base
 from kvmha.lab.plan import (
@@ -45,6 +46,7 @@ from kvmha.lab.plan import (
     VAGRANT,
     LabError,
     LabPlan,
+    NodePlan,
     make_plan,
     name_error,
     state_folder,
@@ -53,13 +55,6 @@ from kvmha.record import plain
 from kvmha.remedy import advise
 from kvmha.stored_json import from_plain
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from typing import Any
-
-    from kvmha.host import Completed, Host
-    from kvmha.lab.image import Progress
-    from kvmha.lab.plan import NodePlan
 
 LOCK_TIMEOUT_S = 5.0
 BOOT_TIMEOUT_S = 120.0

@@ -7,15 +7,10 @@ What it starts (QEMU, dnsmasq) lives in the namespace as well, by which all of i
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Completed, Host
 from kvmha.lab import network
-from kvmha.lab.plan import MACHINE_PREFIX, MARK, LabError
-
-if TYPE_CHECKING:
-    from kvmha.host import Completed, Host
-    from kvmha.lab.plan import LabPlan
+from kvmha.lab.plan import MACHINE_PREFIX, MARK, LabError, LabPlan
 
 START_TIMEOUT_S = 60.0
 VIRSH_TIMEOUT_S = 30.0

@@ -7,16 +7,11 @@ carries the lab's mark in its environment.
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-from kvmha.host import SIGKILL, CommandError
+from kvmha.host import SIGKILL, CommandError, Host
 from kvmha.lab import network, nodes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan
+from kvmha.lab.plan import LabPlan
 
 KILL_TIMEOUT_S = 20.0
 

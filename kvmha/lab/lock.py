@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import fcntl
 import os
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.lab.plan import LabError
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 
 class Lock:

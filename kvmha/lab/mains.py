@@ -5,13 +5,8 @@ A node and its controller live while one of these outlets is on, and the node bo
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.lab.plan import STRIPS
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan, NodePlan
+from kvmha.host import Host
+from kvmha.lab.plan import STRIPS, LabPlan, NodePlan
 
 
 def is_outlet_on(host: Host, plan: LabPlan, strip: str, outlet: int) -> bool:

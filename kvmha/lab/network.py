@@ -9,16 +9,10 @@ kernel of its own has no namespace: its cables are taps, and cut by taking the t
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
-from kvmha.host import CommandFailed
-from kvmha.lab.plan import STRIPS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan, NodePlan
+from kvmha.host import CommandFailed, Host
+from kvmha.lab.plan import STRIPS, LabPlan, NodePlan
 
 NETNS_FOLDER = "/run/netns"
 LINK_BRIDGES = ("link0", "link1")

@@ -8,12 +8,11 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-from kvmha.lab.plan import SHARED, SQUASHED
+from kvmha.host import Host
+from kvmha.lab.plan import SHARED, SQUASHED, LabPlan
 
 if TYPE_CHECKING:
-    from kvmha.host import Host
     from kvmha.lab.lab import Lab
-    from kvmha.lab.plan import LabPlan
 
 UNITS = "/etc/systemd/system"
 SERVER_UNIT = "kvmha-lab-exports.service"

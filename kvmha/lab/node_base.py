@@ -5,13 +5,9 @@ To switch a node on later, the BMC needs only the folder of the lab.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.host import Host
+from kvmha.lab.plan import LabPlan
 from kvmha.record import Record, plain
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan
 
 
 class NodeBase(Record):

@@ -6,17 +6,15 @@ import os
 import shutil
 from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.lab import uml
 from kvmha.lab.image import isolated_argv
 from kvmha.lab.node_base import read_node_base
-from kvmha.lab.plan import CONTAINER, VAGRANT, LabError
+from kvmha.lab.plan import CONTAINER, VAGRANT, LabError, NodePlan
 from kvmha.tools.pacemaker import crm_mon
 
 if TYPE_CHECKING:
-    from kvmha.host import Host
     from kvmha.lab.lab import Lab
-    from kvmha.lab.plan import NodePlan
 
 # A node's journal lies in its own folder, whether it has power or not. It is read by the journalctl of the image, since
 # that of the machine may be older than the journal.

@@ -11,18 +11,12 @@ whoever fences waits for the answer.
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-from kvmha.host import SIGKILL, CommandError, CommandTimeout
+from kvmha.host import SIGKILL, CommandError, CommandTimeout, Host
 from kvmha.lab import container, network
-from kvmha.lab.plan import CONTAINER, MARK, VAGRANT
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.lab.node_base import NodeBase
-    from kvmha.lab.plan import LabPlan, NodePlan
+from kvmha.lab.node_base import NodeBase
+from kvmha.lab.plan import CONTAINER, MARK, VAGRANT, LabPlan, NodePlan
 
 DEATH_TIMEOUT_S = 20.0
 SUPERVISOR_TIMEOUT_S = 2.0

@@ -7,20 +7,13 @@ from __future__ import annotations
 
 import os
 import shutil
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandFailed
+from kvmha.host import CommandFailed, Host
 from kvmha.lab import container, nfs, uml, vagrant
-from kvmha.lab.guest import CONFIG_FOLDER, FOLDER, domain_xml
-from kvmha.lab.image import isolated_argv
+from kvmha.lab.guest import CONFIG_FOLDER, FOLDER, GuestFiles, domain_xml
+from kvmha.lab.image import Image, isolated_argv
 from kvmha.lab.kvmha_package import with_agents
-from kvmha.lab.plan import LINKS, UML, VAGRANT, LabError
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.guest import GuestFiles
-    from kvmha.lab.image import Image
-    from kvmha.lab.plan import LabPlan
+from kvmha.lab.plan import LINKS, UML, VAGRANT, LabError, LabPlan
 
 INSTALL_TIMEOUT_S = 180.0
 

@@ -7,14 +7,12 @@ writes and the last one that it removes: with it, whatever was made can be found
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.policy.formats import format_list
 from kvmha.record import Record
 
-if TYPE_CHECKING:
-    pass
+pass
 
 SUITES = ("bookworm", "trixie", "forky")
 CONTAINER = "container"

@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.host import Host
 from kvmha.lab import mains, network, nodes
 from kvmha.lab.lock import Lock
 from kvmha.lab.node_base import read_node_base
-from kvmha.lab.plan import STRIPS
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan, NodePlan
+from kvmha.lab.plan import STRIPS, LabPlan, NodePlan
 
 
 def is_on(host: Host, plan: LabPlan, node: NodePlan) -> bool:

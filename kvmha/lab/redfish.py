@@ -5,14 +5,9 @@ Like most real ones it asks for a password, and has a certificate that it has si
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.host import Host
 from kvmha.lab import emulators
-from kvmha.lab.plan import BMC_PASSWORD, BMC_USER, cache_folder
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan, NodePlan
+from kvmha.lab.plan import BMC_PASSWORD, BMC_USER, LabPlan, NodePlan, cache_folder
 
 PORT = 443
 

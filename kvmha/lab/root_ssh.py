@@ -6,9 +6,9 @@ import functools
 from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError
+from kvmha.lab.image import Progress
 
 if TYPE_CHECKING:
-    from kvmha.lab.image import Progress
     from kvmha.lab.lab import Lab
 
 MAKE_KEY = """\

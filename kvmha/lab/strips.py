@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.host import Host
 from kvmha.lab import emulators
-from kvmha.lab.plan import COMMUNITY, STRIPS
+from kvmha.lab.plan import COMMUNITY, STRIPS, LabPlan
 from kvmha.lab.strip_outlets import TABLE
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.plan import LabPlan
 
 PORT = 161
 

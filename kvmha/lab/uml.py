@@ -16,19 +16,15 @@ import re
 import stat
 import sys
 import zlib
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.lab import initramfs, network, shell_client, shell_service, xstate
 from kvmha.lab.guest import domain_xml
-from kvmha.lab.plan import LabError
+from kvmha.lab.image import Image
+from kvmha.lab.node_base import NodeBase
+from kvmha.lab.plan import GuestPlan, LabError, LabPlan, NodePlan
 from kvmha.policy.units import MIB
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.image import Image
-    from kvmha.lab.node_base import NodeBase
-    from kvmha.lab.plan import GuestPlan, LabPlan, NodePlan
 
 MEMORY_MIB = 1536
 DISK_MIB = 8192

@@ -7,18 +7,17 @@ from __future__ import annotations
 
 import functools
 import os
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.lab.image import Progress
 from kvmha.lab.plan import LabError
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import first_cib
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.lab.image import Progress
     from kvmha.lab.lab import Lab
 
 DISK = "/dev/mapper/data"

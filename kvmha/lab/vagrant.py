@@ -9,21 +9,15 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import data_files
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.lab import command_output, lab_libvirt, network
+from kvmha.lab.image import Progress
 from kvmha.lab.lock import Lock
-from kvmha.lab.plan import MACHINE_PREFIX, MARK, QUORUM_DEVICE, LabError, cache_folder, state_folder
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.lab.image import Progress
-    from kvmha.lab.plan import LabPlan, NodePlan
-    from kvmha.lab.vagrant_box import VagrantBox
+from kvmha.lab.plan import MACHINE_PREFIX, MARK, QUORUM_DEVICE, LabError, LabPlan, NodePlan, cache_folder, state_folder
+from kvmha.lab.vagrant_box import VagrantBox
 
 MANAGEMENT = "eth3"
 """A machine's interface on the management network; eth0 is Vagrant's own."""

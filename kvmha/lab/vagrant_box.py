@@ -7,20 +7,15 @@ from __future__ import annotations
 
 import os
 import shutil
-from typing import TYPE_CHECKING
 
 from kvmha import data_files
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.lab import command_output, image_packages
-from kvmha.lab.image import BUILD_TIMEOUT_S, ProgressReader, disk_space_error, isolated_argv, proxies
+from kvmha.lab.image import BUILD_TIMEOUT_S, Progress, ProgressReader, disk_space_error, isolated_argv, proxies
 from kvmha.lab.lock import Lock
 from kvmha.lab.plan import LabError, cache_folder
 from kvmha.policy.units import GIB
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.image import Progress
 
 BOX_SPACE = 8 * GIB
 """The root, the disk made of it, and the box that it is packed into exist side by side for a moment."""

@@ -9,17 +9,13 @@ from __future__ import annotations
 import os
 import shutil
 import tarfile
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.lab import guest, image, image_packages, kvmha_package, network, overlay, vagrant
 from kvmha.lab.cluster_setup import describe_cluster, quorum_address
-from kvmha.lab.plan import DISK, QUORUM_DEVICE, VAGRANT, make_plan
+from kvmha.lab.image import Progress
+from kvmha.lab.plan import DISK, QUORUM_DEVICE, VAGRANT, LabPlan, NodePlan, make_plan
 from kvmha.lab.uml_cluster_setup import DISK_UNIT, UNIT
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.lab.image import Progress
-    from kvmha.lab.plan import LabPlan, NodePlan
 
 # systemd-networkd would take the addresses away while a link is cut, which no switch does.
 WITHOUT_CARRIER = "[Network]\nLinkLocalAddressing=no\nConfigureWithoutCarrier=yes\nIgnoreCarrierLoss=yes\n"

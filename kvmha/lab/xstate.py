@@ -8,10 +8,7 @@ library adds what is missing: the state as the process has it, in which no node'
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 WIDE_REGISTERS = "amx_tile"
 """The word in /proc/cpuinfo of a processor with so many registers."""

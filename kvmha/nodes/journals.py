@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.host import CommandError
+from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.record import Record
 from kvmha.tools.systemd import cluster_log
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.tools.systemd.cluster_log import LogLine
+from kvmha.tools.systemd.cluster_log import LogLine
 
 TIMEOUT_S = 30.0
 

@@ -9,18 +9,13 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager
 
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-    from contextlib import AbstractContextManager
-
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
 
 LOCK_FILE = "/run/kvmha/drill.lock"
 

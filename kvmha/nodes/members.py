@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.host import Host
 
 
 def read_node_names(host: Host) -> tuple[str, ...]:

@@ -5,12 +5,9 @@ from __future__ import annotations
 import json
 import os
 import select
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.nodes.access import NodeAccess
-
-if TYPE_CHECKING:
-    from typing import Any
 
 
 class ObserverStreams:

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import contextvars
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import Any
 
 from kvmha.host import kill_group
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
 
 
 def run_parallel(*functions: Callable[[], Any]) -> list[Any]:

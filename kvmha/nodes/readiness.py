@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.record import Record
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 
 class NodeReadiness(Record):

@@ -6,13 +6,10 @@ They come as plain text. No other module looks for a subject in a text.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.errors import PREFIX, UNCHANGED
 from kvmha.remedy import Advice, Remedy, about
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 SAID_UNCHANGED = re.compile(rf"[;\n] ?{UNCHANGED}| \({UNCHANGED}\)|{UNCHANGED}; ")
 

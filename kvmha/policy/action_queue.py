@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.timing import TimeRange
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.timing import TimeRange
 
 ACTIONS_PER_PROCESSOR = 2
 """Pacemaker's limit for a node, unless the property node-action-limit sets one."""

@@ -7,22 +7,16 @@ Three times go side by side: at the best, as usual, and the longest that the tim
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
 from kvmha.policy import timing
 from kvmha.policy.action_queue import ActionQueue, find_action_limit, find_slowdown, read_limit
-from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST, REPLICA
-from kvmha.policy.scheduler_plan import FENCE
+from kvmha.policy.cluster_snapshot import ADDRESS, FENCING, GUEST, REPLICA, ClusterSnapshot, Resource
+from kvmha.policy.failover import FailoverOutlook, PredictedFencing
+from kvmha.policy.scheduler_plan import FENCE, PlannedAction, PlannedTransition
 from kvmha.policy.timing import TimeRange, exact_time
 from kvmha.policy.timing.recovery import START_USUAL_S
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-    from kvmha.policy.failover import FailoverOutlook, PredictedFencing
-    from kvmha.policy.scheduler_plan import PlannedAction, PlannedTransition
 
 STEP_S = 0.03
 """From one action's end to the next one's beginning: a message to the node and back, measured in the lab."""

@@ -6,21 +6,16 @@ or being emptied. A stopped guest needs one, unless it is known to be as its las
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
 from kvmha.policy import backup_records
-from kvmha.policy.backup_records import BackupRecord, UpkeepRecord
+from kvmha.policy.backup_records import BackupRecord, ProofRecord, UpkeepRecord
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, Resource
 from kvmha.policy.formats import format_age
 from kvmha.policy.scores import INFINITY
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.policy.backup_records import ProofRecord
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, Resource
 
 PASSWORD_FILE = "/etc/kvmha/backup.key"
 """Where nodes have the password of the repositories, unless the description names another file."""

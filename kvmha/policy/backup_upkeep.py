@@ -6,17 +6,15 @@ nothing from a repository that is damaged.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kvmha.policy import backup_plan, backup_records
+from kvmha.policy.backup_plan import ClusterBackups
+from kvmha.policy.backup_records import UpkeepRecord
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_age
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.policy.backup_plan import ClusterBackups
-    from kvmha.policy.backup_records import UpkeepRecord
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 COPY = "copied_at"
 PRUNE = "pruned_at"

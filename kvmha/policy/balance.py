@@ -6,13 +6,10 @@ until something else has moved or started it; nor for a week to a node that it l
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 # Why a guest is moved.
 HOME = "prefers"

@@ -5,12 +5,9 @@ Invariant: what was not observed is a problem, and never a pass.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
 
 ORDER_TOLERANCE_S = 1.0
 """Seconds by which the drill's client may see an answer later than the cluster does."""

@@ -5,15 +5,10 @@ The user's word counts first, then the source's, then what is on the disks. Wher
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
-from kvmha.policy.foreign_machine import ANY_DISK, SourceError, not_valid, with_boot_order, with_uefi
+from kvmha.policy.foreign_machine import ANY_DISK, Machine, SourceError, not_valid, with_boot_order, with_uefi
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.policy.foreign_machine import Machine
 
 BIOS = "bios"
 UEFI = "uefi"

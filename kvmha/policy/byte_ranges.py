@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import bisect
+from collections.abc import Iterable, Sequence
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    Ranges = tuple[tuple[int, int], ...]
+Ranges = tuple[tuple[int, int], ...]
 
 
 def merge(parts: Iterable[tuple[int, int]], *, gap: int = 0) -> Ranges:

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Final, Literal
+
 from kvmha.policy.formats import format_duration
 from kvmha.record import Record
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Final, Literal
-
-    ClaimKind = Literal["change", "read", "control", "migrate", "drain", "stop"]
+ClaimKind = Literal["change", "read", "control", "migrate", "drain", "stop"]
 
 CHANGE: Final = "change"
 """It writes, replaces or removes disks, or makes, renames or removes the guest. It shares the guest with nothing."""

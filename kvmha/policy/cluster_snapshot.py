@@ -6,23 +6,22 @@ Invariant: None is "not known", and decisions take it for the worse case; what t
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.booleans import is_true
+from kvmha.policy.fencing_proof import FencePath, FenceTrial
 from kvmha.policy.firmware_copies import FirmwareRecord
+from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 from kvmha.policy.own_constraints import OwnConstraint
+from kvmha.policy.quorum import QuorumSettings
 from kvmha.policy.scores import INFINITY as INFINITY
 from kvmha.policy.scores import parse_score as parse_score
 from kvmha.record import Record
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
     from kvmha.policy.backup_plan import ClusterBackups
-    from kvmha.policy.fencing_proof import FencePath, FenceTrial
-    from kvmha.policy.guest_needs import GuestNeeds
-    from kvmha.policy.quorum import QuorumSettings
     from kvmha.policy.timing import Totem
 
 ResourceRole = Literal["", "Stopped", "Started", "Unpromoted", "Promoted"]

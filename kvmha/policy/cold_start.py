@@ -5,21 +5,15 @@ Invariant: the wait for a node ends only for a node that is named, and never for
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping, Sequence
 
 from kvmha.policy import action_times, timing
 from kvmha.policy.action_queue import ActionQueue, find_action_limit
-from kvmha.policy.cluster_snapshot import REPLICA
+from kvmha.policy.cluster_snapshot import REPLICA, ClusterSnapshot
 from kvmha.policy.formats import format_duration
-from kvmha.policy.peer_data import CLIENT, EQUAL
+from kvmha.policy.peer_data import CLIENT, EQUAL, PeerDataAccount
 from kvmha.policy.start_order import start_waves
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.peer_data import PeerDataAccount
 
 WAIT_S = 300.0
 """Seconds for which nodes that have quorum wait for the others after a shutdown: a server's self-test takes minutes."""

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.policy.formats import format_duration
 from kvmha.policy.peer_data import PARTED, WENT_ON, NodeView, PeerDataAccount, PeerKnowledge, find_node_view
 from kvmha.policy.promotion import is_outrun, why_peer_newer, why_peer_running
 from kvmha.policy.replica import CONSISTENT, PRIMARY, UP_TO_DATE, Peer, Replica
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 
 class DataLoss(Record):

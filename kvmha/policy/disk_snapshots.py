@@ -6,13 +6,10 @@ Invariant: the guests come first. A full thin pool takes the disks of all its gu
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from kvmha.policy.backup_records import is_past
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
 
 # Why a snapshot was made.
 TIMER = "timer"

@@ -5,14 +5,9 @@ Invariant: a guest is planned to go only where a preflight lets it, and no targe
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.policy.migration_devices import COLD, LIVE, REFUSED, RULES_OUT
-from kvmha.policy.migration_preflight import BACKUP
+from kvmha.policy.migration_preflight import BACKUP, Preflight
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.policy.migration_preflight import Preflight
 
 COLD_S = 60.0
 """About what a guest takes to shut down and boot on the target, where nothing is known of it."""

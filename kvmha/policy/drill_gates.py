@@ -6,18 +6,13 @@ harm is done to a node only where the others have room for its guests, and are p
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
 from kvmha.policy import backup_plan, failover, fencing_proof, level_proofs, placement, quorum
-from kvmha.policy.cluster_snapshot import REDUCED
+from kvmha.policy.cluster_snapshot import REDUCED, ClusterSnapshot
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.record import Record
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 NODES = "nodes"
 QUORUM = "quorum"

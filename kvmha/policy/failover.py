@@ -7,17 +7,14 @@ nothing and fences nobody; and fencing is never advised for the last healthy nod
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterable
+from typing import Final, Literal
 
 from kvmha.policy import fencing_levels, quorum
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.fencing_levels import WATCHDOG, takes_priority_delay
 from kvmha.policy.formats import format_list
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
 
 RACE_MARGIN_S = 1.0
 """Two fencings that are nearer to each other than this may both go through: about as long as one call takes."""

@@ -5,15 +5,12 @@ All times are on one clock, that of the machine that observes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, Literal
 
 from kvmha.record import Record
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-    from typing import Any
-
-    Stalls = Sequence[tuple[float, float]]
+Stalls = Sequence[tuple[float, float]]
 
 
 FailoverPhase = Literal[

@@ -9,16 +9,11 @@ before it. The rules are those of pacemaker-fenced 2.1.5 to 3.0.2 (fenced_remote
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from kvmha.policy import power_agents
-from kvmha.policy.cluster_snapshot import NodeFenceDevice
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, NodeFenceDevice
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 WATCHDOG = "watchdog"
 """Pacemaker's name for a node's own watchdog in a level."""

@@ -6,12 +6,9 @@ Invariant: whatever a file says is in the description, or is named in its ``left
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping, Sequence
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
 
 MOST_MEMORY_MIB = 1 << 26
 MOST_VCPUS = 4096

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping, Sequence
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
 
 # The uses of storage: alone, as <shareable/>, as <readonly/>, and as what lies below a disk.
 WRITES = "writes"

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 
 class GuestNeeds(Record):

@@ -5,12 +5,9 @@ Invariant: None is "not known", everywhere; what could not be looked at has its 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
 
 MULTIPATH = "multipath"
 ISCSI = "iscsi"

@@ -6,20 +6,16 @@ strip or a watchdog "succeeds" whatever the node does; so a real fencing counts 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterable, Sequence
+from typing import Final, Literal
 
 from kvmha.policy import fencing_levels, level_tests
-from kvmha.policy.fencing_levels import ISOLATES, RESETS
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, NodeFenceDevice
+from kvmha.policy.fencing_levels import ISOLATES, RESETS, Level
+from kvmha.policy.fencing_proof import FencePath, FenceTrial
+from kvmha.policy.level_tests import LevelTest
 from kvmha.policy.power_agents import STRIP_AGENTS
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, NodeFenceDevice
-    from kvmha.policy.fencing_levels import Level
-    from kvmha.policy.fencing_proof import FencePath, FenceTrial
-    from kvmha.policy.level_tests import LevelTest
 
 # How a level is proven: by kvmha fence prove --power-cycle, by that drill, or by the cluster's own fencing.
 ProofMethod = Literal["power-cycle", "self-fencing", "fencing"]

@@ -7,16 +7,11 @@ for every level with one of its devices, whatever their options, until that leve
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterable, Mapping
+from typing import Any, Final, Literal
 
-from kvmha.policy.fencing_proof import SAID_LIMIT
+from kvmha.policy.fencing_proof import SAID_LIMIT, FencePath
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from typing import Any
-
-    from kvmha.policy.fencing_proof import FencePath
 
 ATTRIBUTE = "kvmha-fence-levels"
 """The permanent attribute of a node that keeps the tests of its own fencing."""

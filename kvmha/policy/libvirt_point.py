@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.policy import placement, run_state
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.placement.host_fit import BANNED, UNAVAILABLE
-from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint, list_cluster_guests
+from kvmha.policy.protection import (
+    BAD,
+    REDUCED,
+    WELL,
+    GuestProtection,
+    ProtectionPoint,
+    ProtectionStatus,
+    list_cluster_guests,
+)
+from kvmha.policy.protection.records import Level
+from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import GuestProtection, ProtectionStatus
-    from kvmha.policy.protection.records import Level
-    from kvmha.policy.run_state import LibvirtAnswers
 
 POINT = "libvirt"
 

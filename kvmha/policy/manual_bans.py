@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 
 def format_id(resource: str, node: str) -> str:

@@ -10,14 +10,12 @@ migration blockers (migrate_add_blocker, 7.2).
 
 from __future__ import annotations
 
+from typing import Final, Literal
+
 from kvmha.record import Record
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Final, Literal
-
-    MigrationVerdict = Literal["live", "cold", "refused"]
-    MigrationEffect = Literal["allows", "depends on the target", "forbids a live move", "rules it out"]
+MigrationVerdict = Literal["live", "cold", "refused"]
+MigrationEffect = Literal["allows", "depends on the target", "forbids a live move", "rules it out"]
 
 LIVE: Final = "live"
 COLD: Final = "cold"

@@ -6,15 +6,10 @@ given up; so is one whose certificates have expired. All else that is seen of a 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
-from kvmha.policy.migration_devices import ALLOWS, DEPENDS, FORBIDS, MigrationReason
+from kvmha.policy.migration_devices import ALLOWS, DEPENDS, FORBIDS, MigrationEffect, MigrationReason
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.policy.migration_devices import MigrationEffect
 
 
 class MigrationPath(Record):

@@ -18,7 +18,9 @@ from kvmha.policy.migration_devices import (
     LIVE,
     REFUSED,
     RULES_OUT,
+    MigrationEffect,
     MigrationReason,
+    MigrationVerdict,
     judge_devices,
 )
 from kvmha.policy.preflight_context import (
@@ -38,10 +40,6 @@ from kvmha.policy.preflight_context import (
 from kvmha.policy.processors import format_features
 from kvmha.policy.vlan_bridges import find_needed
 from kvmha.remedy import about, advise, with_remedy
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.policy.migration_devices import MigrationEffect, MigrationVerdict
 
 __all__ = [
     "BACKUP",

@@ -5,7 +5,8 @@ Invariant: None is "not known", everywhere; nothing that could not be looked at 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import Any
 
 from kvmha.policy.guest_claims import Claim
 from kvmha.policy.guest_needs import GuestNeeds
@@ -14,11 +15,6 @@ from kvmha.policy.processors import Cpu, NodeProcessor
 from kvmha.policy.system_facts import LinkAddress as LinkAddress
 from kvmha.policy.system_facts import SystemdUnit as SystemdUnit
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
 
 REFUSED = "is refused: "
 """In the reason why something is not known: the program whose configuration it is cannot read it. Its words follow."""

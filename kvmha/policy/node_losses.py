@@ -5,16 +5,12 @@ Invariant: a guest of a node that is not fenced is never said to be off.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.policy import level_tests
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.protection import BAD, REDUCED
 from kvmha.policy.protection.records import NodeLoss, format_first_three
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 
 RECENT_S = 24 * 3600.0
 """For so long a fencing is news: who comes in the morning learns of the night's."""

@@ -6,11 +6,8 @@ from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.placement import cluster_from_snapshot
 from kvmha.policy.placement.host_fit import MEMORY, Bins
 from kvmha.policy.protection import BAD, REDUCED, WELL
+from kvmha.policy.protection.records import Level
 from kvmha.record import Record
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.policy.protection.records import Level
 
 
 class NodeRoom(Record):

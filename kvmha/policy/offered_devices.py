@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 import itertools
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
-from kvmha.policy.foreign_machine import Controller
+from kvmha.policy.foreign_machine import Controller, Machine
 from kvmha.policy.vmware_devices import SATA_PORTS
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.policy.foreign_machine import Machine
 
 QEMU_NAMES = {
     "lsilogic": "lsi53c895a",

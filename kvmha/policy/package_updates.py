@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping
 
 from kvmha.policy.program_version import parse_version
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
 
 INSTALL_UNIT = "kvmha-update-install"
 """The service in which packages are installed: it goes on if the connection or this process ends."""

@@ -7,19 +7,15 @@ large copy or a prune, changes the room that is left, and not the growth.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
+from kvmha.policy.pools import PoolUse
 from kvmha.policy.units import DAY_S, HOUR_S
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.policy.pools import PoolUse
-
-    Point = tuple[float, float, float]
-    """Seconds since the epoch, bytes used, and percent of the metadata used."""
-    Step = tuple[float, float]
-    """Seconds, and what was added in them."""
+Point = tuple[float, float, float]
+"""Seconds since the epoch, bytes used, and percent of the metadata used."""
+Step = tuple[float, float]
+"""Seconds, and what was added in them."""
 
 
 KEPT_POINTS = 30 * 24

@@ -5,20 +5,16 @@ Invariant: a pool is well only by a sample that is whole and not old. What an ol
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Iterator, Sequence
+from typing import Literal
 
 from kvmha.policy.formats import format_age, format_bytes, format_count, format_first
-from kvmha.policy.pools import FULL_PERCENT, PoolUse
+from kvmha.policy.pools import FULL_PERCENT, PoolDisk, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
+from kvmha.policy.protection.records import Level
 from kvmha.policy.units import DAY_S, HOUR_S
 from kvmha.record import Record
 from kvmha.remedy import Remedy, advise, join, remedies_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.policy.protection.records import Level
 
 BAD_PERCENT = 95.0
 # The alert rules for Prometheus have the same limits.

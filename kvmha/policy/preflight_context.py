@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.policy.migration_devices import GuestDevice, MigrationReason, MigrationVerdict
 from kvmha.policy.migration_path import MigrationPath
 from kvmha.policy.processors import CpuComparison
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.policy.migration_devices import GuestDevice, MigrationReason, MigrationVerdict
 
 # libvirt's answers to whether a host has a processor's features (virCPUCompareResult).
 SAME = "identical"

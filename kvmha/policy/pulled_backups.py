@@ -7,15 +7,11 @@ from __future__ import annotations
 
 import math
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable
 
 from kvmha.policy.disk_pieces import count_pieces, piece_index, piece_size
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
-
-    from kvmha.policy.stored_backups import Backup
 
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9._-]{0,99}")
 UUID = re.compile(r"[0-9a-fA-F]{8}(-?[0-9a-fA-F]{4}){3}-?[0-9a-fA-F]{12}")

@@ -5,17 +5,13 @@ Invariant: a guest of which neither is known is never said to keep its promise.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterable, Mapping
+from typing import Final, Literal
 
+from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.median import median
+from kvmha.policy.protection import GuestProtection
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.policy.guest_needs import GuestNeeds
-    from kvmha.policy.protection import GuestProtection
-
 
 RecoveryVerdict = Literal["keeps", "breaks", "unknown", "nothing promised"]
 KEEPS: Final = "keeps"

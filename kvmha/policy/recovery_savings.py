@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.policy import action_times, fencing_levels, timing
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 NOTICED_S = 2.9
 """Token and consensus of the templates: a lost node is noticed in less than three seconds."""

@@ -6,15 +6,19 @@ guest that runs has one. So a setting that no point knows of cannot hide.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
-from kvmha.policy.protection import BAD, NOT_BACK, ROOM, UNKNOWN, WELL, ProtectionPoint
+from kvmha.policy.protection import (
+    BAD,
+    NOT_BACK,
+    ROOM,
+    UNKNOWN,
+    WELL,
+    GuestProtection,
+    ProtectionPoint,
+    ProtectionStatus,
+)
 from kvmha.remedy import advise, join, with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.policy.protection import GuestProtection, ProtectionStatus
 
 RECOVERY = "recovery"
 

@@ -5,13 +5,12 @@ Invariant: a rename moves the backups of one UUID, and never those of another gu
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.record import Record
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
     from kvmha.policy.stored_backups import Backup
 
 

@@ -6,14 +6,11 @@ node's replica of its base, and how much of that DRBD has to overwrite shows onl
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final, Literal
 
+from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from kvmha.policy.pools import PoolDisk
 
 # WAIT is for the end of other copies: of its base, or of those that may take less room than is kept for them.
 RepairVerdict = Literal["make", "wait", "no room"]

@@ -7,17 +7,12 @@ integrity"). No content tells such a page from a damaged one. So a few pages wit
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.policy.formats import format_kib
+from kvmha.policy.pools import PoolDisk
 from kvmha.policy.units import DAY_S, TIB
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.policy.pools import PoolDisk
-
 
 INTERVAL_S = 30 * DAY_S
 OVERDUE_S = 2 * INTERVAL_S

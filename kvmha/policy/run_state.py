@@ -5,16 +5,15 @@ Invariant: a guest that the cluster is starting, stopping or migrating has a sec
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from kvmha.policy import guest_state
+from kvmha.policy.cluster_snapshot import PendingAction
 from kvmha.policy.formats import format_list
 from kvmha.record import Record
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.policy.cluster_snapshot import PendingAction
     from kvmha.policy.guest import DomainState, GuestState, StateReason
 
 

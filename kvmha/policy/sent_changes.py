@@ -10,16 +10,13 @@ import base64
 import json
 import re
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from kvmha.policy.disk_pieces import count_pieces, piece_size, touched_pieces
 from kvmha.policy.pulled_backups import backup_error
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 PREFIX = "kvmha-changes-1 "
 """What each line begins with; it has the version of the format."""

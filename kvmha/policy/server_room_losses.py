@@ -6,18 +6,14 @@ another one may be lost.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.policy import failover, placement, server_rooms
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_list
 from kvmha.policy.protection import REDUCED, UNKNOWN, WELL, ProtectionPoint
+from kvmha.policy.protection.records import Level
+from kvmha.policy.server_rooms import ServerRooms
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection.records import Level
-    from kvmha.policy.server_rooms import ServerRooms
 
 QUORUM_REMEDY = with_remedy("put a quorum device at a third place", advise("kvmha cluster check --live"))
 

@@ -6,16 +6,12 @@ server room, and is lost with it.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.policy import quorum
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.failover import FailureEvent, quorum_settings
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 # The node attributes with the server room of that node, and with that of the quorum device.
 ATTRIBUTE = "server-room"

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping, Sequence
 
 from kvmha.policy.start_order import start_waves
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
 
 ATTRIBUTE = "kvmha-shutdown"
 """The transient attribute of a node that takes part in a shutdown of the whole cluster."""

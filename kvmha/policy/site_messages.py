@@ -5,18 +5,15 @@ from __future__ import annotations
 import json
 import math
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import TypeVar
 
 from kvmha.policy.site_switch import Absence, Taken
 from kvmha.record import Record, plain
 from kvmha.remedy import Remedy
 from kvmha.stored_json import from_plain
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import TypeVar
-
-    R = TypeVar("R", bound=Record)
+R = TypeVar("R", bound=Record)
 
 FORMAT = 1
 

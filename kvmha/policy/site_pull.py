@@ -6,19 +6,15 @@ Functions take backups in the order in which they were made.
 from __future__ import annotations
 
 import uuid as uuids
-from typing import TYPE_CHECKING, Any
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any
 
 from kvmha.policy.backup_records import is_past
-from kvmha.policy.site import REPLICA, TAKING
+from kvmha.policy.site import REPLICA, TAKING, Pull, Replica, SiteState
 from kvmha.policy.site_switch import is_done
+from kvmha.policy.stored_backups import Backup
 from kvmha.policy.units import DAY_S
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-
-    from kvmha.policy.site import Pull, Replica, SiteState
-    from kvmha.policy.stored_backups import Backup
 
 MOST_REPLICAS = 500
 """More guests than any cluster has; their records would burst a cluster's configuration."""

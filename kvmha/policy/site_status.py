@@ -5,22 +5,21 @@ Invariant: a replica of which nothing tells that it may be old is overdue like a
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.policy import backup_plan, backup_records, backup_upkeep, disk_marks, site, site_switch, units
 from kvmha.policy.formats import format_age, format_bytes, format_count
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
+from kvmha.policy.protection.records import Level
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss
+from kvmha.policy.site_switch import Absence, Watch
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 from kvmha.remedy import advise, join, with_condition, with_remedy
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping
-
-    from kvmha.policy.protection.records import Level
     from kvmha.policy.site import Pull, Replica, SiteGuestState, SiteSettings, SiteState
-    from kvmha.policy.site_switch import Absence, Watch
 
 POINT = "site"
 

@@ -7,14 +7,11 @@ nothing, and a guest that it does not name was not looked at; one that it names 
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import Any
 
 from kvmha.policy.formats import format_count
 from kvmha.policy.units import HOUR_S
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
 
 ATTRIBUTE = "kvmha-start-files"
 """The transient attribute in which each node keeps its report."""

@@ -6,22 +6,26 @@ and whatever cannot run without such a one. A resource on a node that is lost an
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from kvmha.policy import placement
-from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, add_scores, parse_score
-from kvmha.policy.own_constraints import EXCLUSION
+from kvmha.policy.cluster_snapshot import (
+    FENCING,
+    GUEST,
+    REDUCED,
+    ClusterSnapshot,
+    FailedOperation,
+    Node,
+    Resource,
+    add_scores,
+    parse_score,
+)
+from kvmha.policy.own_constraints import EXCLUSION, OwnConstraint
 from kvmha.policy.placement.host_fit import CPUS, HUGE_PAGES, MEMORY, UTILIZATION
 from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
 from kvmha.record import Record
 from kvmha.remedy import with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, FailedOperation, Node, Resource
-    from kvmha.policy.own_constraints import OwnConstraint
 
 DOWN = "down"
 STARTING = "starting"

@@ -5,19 +5,15 @@ Invariant: the newest backup of a UUID is never outdated. Functions take backups
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
+from kvmha.policy.backup_plan import BackupSettings
+from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.time_window import parse_window
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from typing import Any
-
-    from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.backup_records import BackupRecord
 
 # A backup that stores so many times the usual amount of so many before it is unusual.
 SURGE_TIMES = 8

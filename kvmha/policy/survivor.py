@@ -8,10 +8,11 @@ is left as it is wherever it does, ours is laid over it where it does not, and o
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterator, Mapping
+from typing import Final, Literal
 
 from kvmha.policy import placement
-from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot
+from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot, Node, NodeFenceDevice
 from kvmha.policy.failover import (
     RACE_MARGIN_S,
     UP_TO_DATE_SCORE,
@@ -24,14 +25,8 @@ from kvmha.policy.failover import (
     why_not_fence,
 )
 from kvmha.policy.fencing_levels import predict_usual_course
+from kvmha.policy.placement import NPlusOne
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.policy.cluster_snapshot import Node, NodeFenceDevice
-    from kvmha.policy.placement import NPlusOne
-
 
 SurvivorAct = Literal["change", "keep", "refuse"]
 CHANGE: Final = "change"

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB, MIB
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 SMALLEST_CHUNK = 64 << 10
 LARGEST_GOOD_CHUNK = 256 << 10

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.policy.package_updates import PackageUpdate
 from kvmha.record import Record
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from kvmha.policy.drain_plan import DrainMove
 
 # About what an installation takes, and each package.

@@ -7,15 +7,13 @@ node begins.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Mapping, Sequence, Sized
+from typing import Final, Literal
 
 from kvmha.policy.formats import format_count, format_duration
 from kvmha.policy.package_updates import PackageUpdate
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence, Sized
 
 # The phases of a node. It is empty while packages are installed and while it reboots; then its guests return.
 UpdatePhase = Literal["waiting", "draining", "installing", "rebooting", "returning", "done"]

@@ -6,12 +6,8 @@ The readers of VMX and OVF give drives with VMware's bus, controller and unit, a
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
-from kvmha.policy.foreign_machine import Controller, PciAddress, PciBus, with_targets
-
-if TYPE_CHECKING:
-    from kvmha.policy.foreign_machine import Card, Drive, Machine
+from kvmha.policy.foreign_machine import Card, Controller, Drive, Machine, PciAddress, PciBus, with_targets
 
 AS_IS = "as-is"
 EMULATED = "emulated"

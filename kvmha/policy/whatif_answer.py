@@ -5,25 +5,19 @@ Invariant: what the scheduler planned is taken as it is; where it would not work
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterator, Mapping
+from typing import Final, Literal
 
 from kvmha.policy import action_times, failover, placement
 from kvmha.policy.action_times import PlanMoment
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot
-from kvmha.policy.failover import ERROR, NOTE, UP_TO_DATE_SCORE, WARNING, Caution
+from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource, ResourceKind
+from kvmha.policy.failover import ERROR, NOTE, UP_TO_DATE_SCORE, WARNING, Caution, FailoverOutlook, FailureEvent
 from kvmha.policy.placement import admission, node_attributes
+from kvmha.policy.scheduler_plan import PlannedChange, PlannedTransition
 from kvmha.policy.stopped_resources import NO_PLACE, NOT_STARTED, explain_no_start
 from kvmha.policy.timing import TimeRange, exact_time
 from kvmha.record import Record
 from kvmha.remedy import about, with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.policy.cluster_snapshot import Resource, ResourceKind
-    from kvmha.policy.failover import FailoverOutlook, FailureEvent
-    from kvmha.policy.scheduler_plan import PlannedChange, PlannedTransition
-
 
 FateOutcome = Literal["stays", "moves live", "starts", "stops", "stays down", "held", "runs twice"]
 STAYS: Final = "stays"

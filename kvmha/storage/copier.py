@@ -6,22 +6,17 @@ function returns or yields. A copy on this node ends with the command, and the a
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
-from kvmha.host import CommandFailed, ending_with_us
+from kvmha.host import CommandFailed, Host, ending_with_us
 from kvmha.policy import byte_ranges
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_block, qemu_img
 from kvmha.tools.qemu.qemu_block import BlockAccess
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-    from typing import Any
-
-    from kvmha.host import Host
-
-    OnProgress = Callable[[int, int], object]
-    """Gets the bytes that are done, and the bytes in all."""
+OnProgress = Callable[[int, int], object]
+"""Gets the bytes that are done, and the bytes in all."""
 
 TIMEOUT_S = 7 * 86_400.0
 SLICE_TIMEOUT_S = 3600.0

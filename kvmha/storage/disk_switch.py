@@ -9,22 +9,15 @@ Invariant: the guest is resumed only on the disk that its definition names, and 
 
 from __future__ import annotations
 
-from kvmha.host import CommandError
-from kvmha.policy.pools import MADE
+from kvmha.host import CommandError, Host
+from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.pools import MADE, PoolDisk
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
-from kvmha.tools.libvirt.disk_changes import SWITCH_URI
+from kvmha.tools.libvirt.disk_changes import SWITCH_URI, DiskChanges
 from kvmha.tools.pacemaker import cib, crm_mon
-from kvmha.tools.pacemaker.cib import guest_definitions, pool_disks
+from kvmha.tools.pacemaker.cib import Element, guest_definitions, pool_disks
 from kvmha.tools.pacemaker.guest_definitions import AGENT
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.libvirt.disk_changes import DiskChanges
-    from kvmha.tools.pacemaker.cib import Element
 
 MOVE = "move"
 """The ``work`` of a copy's record."""

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
+from kvmha.host import Host
 from kvmha.policy.guest_claims import STANDS_ON, Claim
 from kvmha.storage.disks import find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools.block import block_device
 from kvmha.tools.domain.exclusive_use import disk_claims, other_claims
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
 
 
 def read_claims(host: Host, xml: str) -> tuple[Claim, ...]:

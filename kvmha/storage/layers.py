@@ -9,9 +9,9 @@ from __future__ import annotations
 import base64
 import contextlib
 import tempfile
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.remedy import advise, with_remedy
 from kvmha.storage.disks import read_chain
 from kvmha.storage.guest_user import launcher_for
@@ -21,11 +21,6 @@ from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.start_objects import POOL_LIMIT, StartObjects, secret_path
 from kvmha.tools.qemu import qemu_block
 from kvmha.tools.qemu.qemu_block import BlockAccess
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
 
 URI = "qemu:///system"
 

@@ -6,14 +6,10 @@ import errno
 import mmap
 import os
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
+from kvmha.host import Host
 from kvmha.policy.units import KIB, MIB
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
 
 PAGE = 4 * KIB
 STEP = MIB

@@ -7,22 +7,16 @@ None, and the caller reads everything.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha import DRBD_MAJOR
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import byte_ranges
-from kvmha.policy.replica import PRIMARY
+from kvmha.policy.byte_ranges import Ranges
+from kvmha.policy.replica import PRIMARY, Replica, Volume
 from kvmha.record import Record
 from kvmha.tools import drbd
 from kvmha.tools.block import block_device, lvm
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.drbd import commands
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.byte_ranges import Ranges
-    from kvmha.policy.replica import Replica, Volume
-    from kvmha.tools.domain.disks import Disk
 
 TIMEOUT_S = 30.0
 FLUSH_TIMEOUT_S = 600.0

@@ -13,7 +13,7 @@ from kvmha.lab import image, kvmha_package
 from tests.lab import image_shell
 from tests.lab.earlier_release import LAST_RELEASE, build_release, copy_as_next_release
 
-pytestmark = pytest.mark.slow(rare="an upgrade that is refused")
+pytestmark = [pytest.mark.slow(rare="an upgrade that is refused"), pytest.mark.covers("packaging/")]
 
 SCRIPT = """\
 cd /packages

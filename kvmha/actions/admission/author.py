@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import getpass
 import os
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 
 class Author(Record):

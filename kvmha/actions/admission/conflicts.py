@@ -7,31 +7,23 @@ longer names them. A conflict that is there already stops no change.
 from __future__ import annotations
 
 import posixpath
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
-from kvmha.cluster.facts import facts_from_files
+from kvmha.cluster.facts import Facts, facts_from_files
 from kvmha.cluster.facts.guest_conflicts import has_common_node
 from kvmha.cluster.facts.records import definition_path
 from kvmha.cluster.state.cluster import gather_definitions
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy import guest_claims
-from kvmha.policy.guest_claims import BELOW_DISK, READ_DISK, REMEDIES, SAME_DISK, SHARES, WRITES, Claim
+from kvmha.policy.guest_claims import BELOW_DISK, READ_DISK, REMEDIES, SAME_DISK, SHARES, WRITES, Claim, Conflict
 from kvmha.policy.node_facts import GuestDefinition
 from kvmha.policy.pool_users import list_names
-from kvmha.policy.pools import FIRST_MINOR, belongs_to
+from kvmha.policy.pools import FIRST_MINOR, PoolDisk, belongs_to
 from kvmha.remedy import about, join
 from kvmha.storage.exclusive_use import with_aliases
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.policy.guest_claims import Conflict
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib, pool_disks
 
 REMEDY = "remove it from the definition"
 

@@ -9,11 +9,11 @@ import secrets
 import shlex
 import unicodedata
 import uuid
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.actions.admission import device_addresses, libvirt_access
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
@@ -21,13 +21,7 @@ from kvmha.tools.domain import QEMU_ARGUMENTS, completion, editor, graphics_pass
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.domain.new_machine import MAC_PREFIX
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 TYPES = ("kvm", "qemu")
 

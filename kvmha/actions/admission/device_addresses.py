@@ -8,20 +8,15 @@ definition, the checks of the command say so, and ``watch`` adds the addresses o
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.admission import libvirt_access
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import addresses, disk_order, editor, parse_identity, stand_in
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.guest import GuestIdentity
 
 LOCK = "/run/kvmha/stand-in.lock"
 LOCK_WAIT_S = 30.0

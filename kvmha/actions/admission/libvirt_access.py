@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.cluster.state.guest_processes import libvirt_uri
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.tools import libvirt
 from kvmha.tools.libvirt import definitions
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
 
 LIBVIRT_URI = "qemu:///system"
 

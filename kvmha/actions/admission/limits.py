@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import migration_devices
 from kvmha.storage import layers
 from kvmha.tools.domain import devices, sizes
-from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.qemu import qemu_block
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-    from kvmha.tools.domain.disks import Disk
 
 STORAGE_LIMIT = 5.0
 

@@ -5,14 +5,15 @@ from __future__ import annotations
 import contextlib
 import functools
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access, other_nodes
+from kvmha.actions.admission.definition import Definition
 from kvmha.actions.admission.other_nodes import OtherNode
 from kvmha.cluster.state.missing_files import STORAGE_LIMIT, find_missing_files, find_missing_objects
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandTimeout
+from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise, with_remedy
@@ -21,12 +22,6 @@ from kvmha.tools.libvirt import is_waiting_for_memory
 from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-
-    from kvmha.actions.admission.definition import Definition
-    from kvmha.host import Host
 
 
 def find_objections(

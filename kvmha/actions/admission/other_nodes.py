@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.cluster.state.missing_needs import LibvirtView, SshView, find_missing, list_needs
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools import libvirt
@@ -17,12 +18,6 @@ from kvmha.tools.domain.host_devices import list_device_paths, list_usb_devices
 from kvmha.tools.domain.start_needs import StartNeeds
 from kvmha.tools.libvirt.start_objects import Verdict
 from kvmha.tools.pacemaker.cib import is_true
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
 
 TIMEOUT_S = 30.0
 

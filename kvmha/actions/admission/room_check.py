@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha import decision_journal
 from kvmha.cluster.state import cluster
 from kvmha.cluster.state.stopped_resources import simulate_until_idle
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import placement
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.failover import UP_TO_DATE_SCORE
-from kvmha.policy.placement import admission
+from kvmha.policy.placement import PlacementCluster, admission
 from kvmha.record import Record
 from kvmha.remedy import about, join, with_remedy
 from kvmha.tools.pacemaker import crm_simulate
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.placement import PlacementCluster
 
 
 class ConfigurationChange(Record):

@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.program_version import parse_version
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon, crm_resource, crm_simulate, pacemaker_ipc
+from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
     from kvmha.cluster.description.fields import Guest
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 STATUS_TIMEOUT_S = VALIDATION_TIMEOUT_S = 30.0
 

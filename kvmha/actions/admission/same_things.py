@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import functools
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterator, Mapping
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.secret_files import read_guest_secrets
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.record import Record, plain
@@ -18,11 +18,6 @@ from kvmha.stored_json import from_plain
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Mapping
-
-    from kvmha.host import Host
 
 QUESTION = ("kvmha", "cluster", "facts", "--of-definition")
 

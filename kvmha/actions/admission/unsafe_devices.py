@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.remedy import about
 from kvmha.tools.domain import disk_elements, graphics_passwords, screens
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 
 def find_objections(name: str, new: StoredDefinition, previous: StoredDefinition | None) -> list[str]:

@@ -9,19 +9,14 @@ forbid: one more tiny snapshot says to which name the backups of a UUID until it
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from kvmha.host import Host
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.disk_pieces import SECOND, ZEROS, piece_index
 from kvmha.policy.renamed_backups import Rename, find_owner, follow_renames, is_same_guest
 from kvmha.policy.stored_backups import Backup
-from kvmha.tools.restic import QUERY_LIMIT, Snapshot
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping, Sequence
-
-    from kvmha.host import Host
-    from kvmha.tools.restic import Restic, StoredFile
+from kvmha.tools.restic import QUERY_LIMIT, Restic, Snapshot, StoredFile
 
 FORMATS = {"kvmha-1": 1, "kvmha-2": 2}
 """The tags of backups, with the version of how a guest is laid out in them."""

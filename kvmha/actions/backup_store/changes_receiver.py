@@ -8,28 +8,22 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.actions.backup_store import catalog, differences
 from kvmha.actions.backup_store.disk_pieces import mounted_pieces
 from kvmha.actions.backup_store.stored_guest import MOST_BYTES
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView
+from kvmha.host import Host
 from kvmha.policy import sent_changes
 from kvmha.policy.disk_pieces import SECOND, piece_path
-from kvmha.policy.sent_changes import SentPiece, locate_piece, unpack, unpack_parts
+from kvmha.policy.sent_changes import SentBackup, SentLine, SentPiece, locate_piece, unpack, unpack_parts
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.storage import layers
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.qemu import qemu_nbd
-from kvmha.tools.restic import Differences
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.sent_changes import SentBackup, SentLine
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Differences, Restic
 
 
 class Received(Record):

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping
 
 from kvmha.actions.backup_store.zero_parts import open_reader
+from kvmha.actions.command_frame.progress import Say
+from kvmha.actions.guest_data.guest_view import GuestView
 from kvmha.host import CommandError
+from kvmha.policy.disk_pieces import PiecePlan
 from kvmha.policy.sent_changes import (
     MOST_BYTES,
     SentBackup,
@@ -19,14 +22,7 @@ from kvmha.policy.sent_changes import (
     pack,
     split_parts,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_data.guest_view import GuestView
-    from kvmha.policy.disk_pieces import PiecePlan
-    from kvmha.policy.stored_backups import Backup
+from kvmha.policy.stored_backups import Backup
 
 
 def send_changes(

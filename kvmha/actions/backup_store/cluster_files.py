@@ -4,28 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.cluster.description import description_text, stored_description
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
 from kvmha.cluster.state import cluster_source, node_facts
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.record import plain
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.pacemaker.cib import guest_definitions, guest_part, pool_disks, site_records, target_role
+from kvmha.tools.pacemaker.cib import Document, guest_definitions, guest_part, pool_disks, site_records, target_role
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
-
-if TYPE_CHECKING:
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
 
 # The names of the files. Backups of earlier releases have the first two.
 FACTS = "facts.json"

@@ -3,28 +3,24 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import backup_records
-from kvmha.policy.backup_records import BACKUP, BLOCK, PROOF, UPKEEP, BackupRecord
+from kvmha.policy.backup_plan import ClusterBackups
+from kvmha.policy.backup_records import BACKUP, BLOCK, PROOF, UPKEEP, BackupRecord, ProofRecord, UpkeepRecord
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties, stopped_backups
+from kvmha.tools.pacemaker.cib import Element, own_properties, stopped_backups
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import ClusterBackups
-    from kvmha.policy.backup_records import ProofRecord, UpkeepRecord
     from kvmha.record import FieldOf
-    from kvmha.tools.pacemaker.cib import Element
 
 
 CLUSTER_TIMEOUT_S = 20.0

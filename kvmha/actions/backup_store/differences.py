@@ -9,32 +9,24 @@ from __future__ import annotations
 import collections
 import contextlib
 import shutil
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from kvmha.actions.backup_store import catalog, store
 from kvmha.actions.backup_store.catalog import FORMATS, NOT_WHOLE, NOTE, RENAMED, TAGS, is_finished, parse_backups
 from kvmha.actions.backup_store.stored_pieces import PieceReader
-from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.disk_pieces import piece_size
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.pulled_backups import backup_error, count_data, parse_pieces, plan_change
+from kvmha.policy.pulled_backups import DiskChange, backup_error, count_data, parse_pieces, plan_change
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.storage import layers
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.qemu import qemu_nbd
-from kvmha.tools.restic import ResticError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.pulled_backups import DiskChange
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.restic import Differences, Restic, Snapshot, StoredFile
+from kvmha.tools.restic import Differences, Restic, ResticError, Snapshot, StoredFile
 
 # What a copy leaves free in a repository's file system, the less of both: restic needs room to remove data.
 RESERVE_SHARE = 0.05

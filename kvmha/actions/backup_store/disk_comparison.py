@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Iterator
 
 from kvmha.actions.backup_store.catalog import NOT_WHOLE, find_pieces, is_whole
 from kvmha.actions.backup_store.stored_disks import list_rest
 from kvmha.actions.backup_store.stored_pieces import STEP, PieceReader
-from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy import byte_ranges
 from kvmha.policy.disk_pieces import count_pieces
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
 from kvmha.storage import layers, thin_blocks
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.qemu import qemu_nbd
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 
 class _DifferenceError(Exception):

@@ -11,18 +11,13 @@ import json
 import os
 import select
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
-from kvmha.host import CommandError, ending_with_us
+from kvmha.actions.guest_data.guest_view import GuestView
+from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.policy import byte_ranges
 from kvmha.policy.disk_pieces import SECOND, piece_path, piece_sizes
 from kvmha.tools.nbd import nbd_export
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.actions.guest_data.guest_view import GuestView
-    from kvmha.host import Host
 
 PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "piece_file_system.py")
 

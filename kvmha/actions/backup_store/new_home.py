@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import re
 import uuid as uuids
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping, Sequence
+from xml.etree import ElementTree
 
 from kvmha.actions.backup_store import stored_fields
+from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.firmware import paths
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.domain import boot_order, foreign_definition, moved_definition, new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-    from xml.etree import ElementTree
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
 
 OF_OLD_STORAGE = (
     "lock_time",

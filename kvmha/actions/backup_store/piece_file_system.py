@@ -17,14 +17,11 @@ import json
 import os
 import stat
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import Any
 
 import pyfuse3
 import trio
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
 
 FOREVER = 1e6
 """Seconds for which the kernel may keep names and attributes: nothing changes."""

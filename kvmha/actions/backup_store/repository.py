@@ -4,26 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog, find_backups, protect_backup
 from kvmha.actions.backup_store.store import name_cluster
 from kvmha.cluster.state.backup_programs import find_missing_programs
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import stored_backups
+from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import BackupRecord
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.restic import QUERY_LIMIT, RepositoryMissingError, Restic, ResticError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-    from kvmha.policy.stored_backups import Backup
 
 WORD_PART = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\]"""
 VALUE = re.compile(rf"((?:{WORD_PART})*(?:\s+(?!#|\w+=)(?:{WORD_PART})+)*)(?:\s+#.*)?")

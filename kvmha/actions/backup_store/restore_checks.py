@@ -7,22 +7,18 @@ from __future__ import annotations
 
 import json
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.actions.backup_store.stored_pieces import read_files
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy.disk_pieces import piece_path
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.tools.domain import parse_identity
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.domain.disks import Disk, Image
-    from kvmha.tools.restic import Restic
+from kvmha.tools.domain.disks import Disk, Image
+from kvmha.tools.restic import Restic
 
 LUKS_MAGIC = b"LUKS\xba\xbe"
 

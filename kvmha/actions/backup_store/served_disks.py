@@ -9,21 +9,17 @@ import contextlib
 import functools
 import os
 import tempfile
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.actions.backup_store.catalog import find_pieces
 from kvmha.actions.backup_store.stored_guest import LIVE_DEFINITION, MOST_BYTES
+from kvmha.host import Host
 from kvmha.policy.disk_pieces import piece_path, piece_size
+from kvmha.policy.stored_backups import Backup
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.qemu.qemu_block import BlockAccess
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic, StoredFile
+from kvmha.tools.restic import Restic, StoredFile
 
 MOUNT_FOLDER = "/run/kvmha/repository"
 """Where the repository is mounted; whoever is not in its namespace sees an empty folder."""

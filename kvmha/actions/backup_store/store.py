@@ -6,7 +6,7 @@ Invariant: each backup names all of its data; the one before only saves reading,
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from kvmha import system_log
 from kvmha.actions.backup_store import changes_sender
@@ -22,24 +22,17 @@ from kvmha.actions.backup_store.catalog import (
 )
 from kvmha.actions.backup_store.disk_pieces import mounted_pieces
 from kvmha.actions.backup_store.zero_parts import find_empty_pieces, find_zero_parts
-from kvmha.actions.command_frame.progress import Progress, say_nothing
+from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
+from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.cluster.state.secret_files import keyed_digest
+from kvmha.host import Host
 from kvmha.policy import byte_ranges, stored_backups
-from kvmha.policy.disk_pieces import piece_path, piece_size, piece_sizes, plan_pieces
+from kvmha.policy.disk_pieces import PiecePlan, piece_path, piece_size, piece_sizes, plan_pieces
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.renamed_backups import is_same_guest
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.tools.restic import IncompleteBackupError, ResticError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_data.guest_view import DiskView, GuestView
-    from kvmha.host import Host
-    from kvmha.policy.disk_pieces import PiecePlan
-    from kvmha.tools.restic import Restic, StoredFile
+from kvmha.tools.restic import IncompleteBackupError, Restic, ResticError, StoredFile
 
 MOMENT_S = 0.001
 """The least by which the times of two backups of a guest differ: a note finds its backup by that time."""

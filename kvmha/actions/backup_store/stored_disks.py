@@ -2,33 +2,26 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping, Sequence
 
-from kvmha.actions.backup_store.catalog import AHEAD
+from kvmha.actions.backup_store.catalog import AHEAD, Catalog
 from kvmha.actions.backup_store.stored_pieces import STEP, PieceReader, read_files
-from kvmha.actions.command_frame.progress import Progress, say_nothing
+from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
 from kvmha.actions.guest_data import guest_files
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import byte_ranges
 from kvmha.policy.disk_pieces import piece_sizes
 from kvmha.policy.formats import format_list
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
 from kvmha.storage import layers, thin_blocks
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_nbd
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-
-    from kvmha.actions.backup_store.catalog import Catalog
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 SHORTEST_ID = 4
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.actions.guest_config.guest_fields import FIXED, FROM_DEFINITION
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.configuration.settings import PRIORITY
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.live_fields import read_fields
+from kvmha.cluster.description.yaml_reader import Field
 from kvmha.errors import UserError
 from kvmha.policy.timing.operations import STOP_FLOOR, STOP_RESERVE_S, STOP_SLACK_S
 from kvmha.record import Record
@@ -18,11 +19,6 @@ from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.tools.domain.editor import without_declaration
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.cluster.description.yaml_reader import Field
 
 OF_THE_CLUSTER = ("migration_transport", "migration_tls", "migration_network_suffix")
 """Parameters that a guest's resource has from the section ``migration``."""

@@ -10,8 +10,9 @@ import itertools
 import json
 import tempfile
 import uuid as uuids
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.backup_store import stored_fields
@@ -22,6 +23,7 @@ from kvmha.cluster.description.configuration.settings import PRIORITY
 from kvmha.errors import UserError
 from kvmha.firmware import copies
 from kvmha.firmware.paths import NVRAM, TPM_STATES
+from kvmha.host import Host
 from kvmha.policy.start_order import put_named_first
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
@@ -30,13 +32,7 @@ from kvmha.tools.domain import addresses, completion, new_machine, parse_identit
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.domain.editor import DomainEditor
 from kvmha.tools.domain.proof_definition import AGENT
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 LIVE_DEFINITION = "domain.xml"
 

@@ -12,24 +12,18 @@ import os
 import shutil
 import stat
 import tempfile
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.catalog import NOT_WHOLE, find_pieces, is_whole
-from kvmha.actions.command_frame.progress import Progress, say_nothing
+from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy.disk_pieces import piece_index, piece_path, piece_size
 from kvmha.policy.formats import format_count
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about
-from kvmha.tools.restic import ResticError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic, ResticError
 
 ON_DISK = "/var/tmp"
 IN_MEMORY = "/dev/shm"

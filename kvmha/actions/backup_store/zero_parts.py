@@ -7,15 +7,12 @@ import errno
 import functools
 import os
 import stat
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
 
 from kvmha.host import CommandError
 from kvmha.policy.disk_pieces import piece_size
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu.qemu_nbd import OpenImage
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
 
 # Bytes that are read at a time; most pieces with data show it in their first ones.
 FIRST_STEP = 4 << 10

@@ -12,22 +12,17 @@ from __future__ import annotations
 import contextlib
 import json
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
 
 from kvmha.actions.command_frame import tasks
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import lock
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy.claims import STOP, Claim, describe, is_rival, makes_way
 from kvmha.record import plain
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import attrd_updater
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
 
 ATTRIBUTE = "kvmha-claims"
 FILE = "/run/kvmha/claims.json"

@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import claims, tasks, unfinished
 from kvmha.actions.command_frame.tasks import Task
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.nodes.access import LOGIN_TIMEOUT_S
+from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
+from kvmha.policy.claims import Claim
 from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.record import Record
 from kvmha.remedy import advise, join
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.claims import Claim
 
 
 class TaskList(Record):

@@ -16,29 +16,23 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
 
 from kvmha import running_command
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame import progress, tasks, unfinished
 from kvmha.actions.command_frame.claims import Claimant
+from kvmha.actions.command_frame.tasks import TaskResult
 from kvmha.errors import UNCHANGED, UserError, advise_again
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes import lock, relayed_messages
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim
+from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim, ClaimKind
 from kvmha.policy.secret_names import hide_addresses, hide_logins
+from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.remedy import about, with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from kvmha.actions.command_frame.tasks import TaskResult
-    from kvmha.host import Host
-    from kvmha.policy.claims import ClaimKind
-    from kvmha.policy.unfinished_work import UnfinishedWork
-    from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.pacemaker.cib import Document
 
 CALLER = "KVMHA_TASK"
 """The variable by which a command tells another one that this is a step of it."""

@@ -6,24 +6,18 @@ the cluster does not answer.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 from kvmha.actions.admission.safety import query_status
 from kvmha.cluster.state import cluster_source, stopped_resources
-from kvmha.policy.cluster_snapshot import REDUCED
+from kvmha.host import Host
+from kvmha.policy.cluster_snapshot import REDUCED, ClusterSnapshot, Resource
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, promotion_constraints, rest
-from kvmha.tools.pacemaker.cib import node_status, target_role
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.cib.node_status import OperationResult
-    from kvmha.tools.pacemaker.crm_mon import ResourceStatus
+from kvmha.tools.pacemaker.cib import Element, node_status, target_role
+from kvmha.tools.pacemaker.cib.node_status import OperationResult
+from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
 POLL_S = 0.2
 LONGEST_PAUSE_S = 1.0

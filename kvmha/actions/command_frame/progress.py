@@ -5,16 +5,12 @@ from __future__ import annotations
 import contextlib
 import shutil
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from kvmha.host import Host
 from kvmha.policy.formats import format_bytes, format_duration
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-
-    Say = Callable[[str], object]
+Say = Callable[[str], object]
 
 FIRST_S = 5.0
 INTERVAL_S = 30.0

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import getpass
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import decode_user_text
+from kvmha.host import Host, decode_user_text
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 
 def read_secret(host: Host, path: str, option: str, noun: str, *, asks_twice: bool = False) -> str:

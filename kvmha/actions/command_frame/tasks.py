@@ -11,15 +11,12 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterator
+from typing import Final, Literal
 
+from kvmha.host import Host
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
 
 FOLDER = "/var/lib/kvmha/tasks"
 LOCKS = "/run/kvmha/tasks"

@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import contextlib
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Iterator
 
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
-from kvmha.policy.claims import READ
+from kvmha.host import Host
+from kvmha.policy.claims import READ, Claim
 from kvmha.policy.formats import format_size
 from kvmha.policy.pool_users import is_named
+from kvmha.policy.pools import PoolDisk
 from kvmha.policy.site import RETURNING, TAKING
+from kvmha.policy.site_switch import Absence
 from kvmha.policy.unfinished_work import (
     ADD,
     AWAY,
@@ -34,17 +37,15 @@ from kvmha.policy.unfinished_work import (
 )
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import absences
-from kvmha.tools.pacemaker.cib import guest_definitions, kept_stopped, own_properties, pool_disks, site_records
+from kvmha.tools.pacemaker.cib import (
+    Document,
+    guest_definitions,
+    kept_stopped,
+    own_properties,
+    pool_disks,
+    site_records,
+)
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.claims import Claim
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.policy.site_switch import Absence
-    from kvmha.tools.pacemaker.cib import Document
 
 RENAMES = "kvmha-renames"
 """The properties of the guests whose copies have not followed yet: by the new name, the old one and the time."""

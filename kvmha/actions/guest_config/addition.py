@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_config import libvirt_domains
+from kvmha.actions.guest_config.change import GuestChange
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.nodes import own_name
 from kvmha.record import Record
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import GuestStore
-    from kvmha.tools.libvirt.definitions import KeptDomain
+from kvmha.tools.libvirt.definitions import KeptDomain
 
 AdditionResult = Literal["added", "changed", "unchanged"]
 

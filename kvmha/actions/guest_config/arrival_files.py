@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_data import guest_files
 from kvmha.cluster.description import render
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.host import Host
 
 
 def install_firmware(host: Host, planned: GuestChange, files: Mapping[str, bytes]) -> guest_files.FirmwareNotes:

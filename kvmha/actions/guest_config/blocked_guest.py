@@ -6,17 +6,13 @@ Invariant: the source is probed last, as that ends the block, and only if the pr
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
+from kvmha.host import Host
+from kvmha.policy.scheduler_plan import PlannedChange
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, probes
-from kvmha.tools.pacemaker.cib import move_constraint, simulated_events, stay_constraint
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.scheduler_plan import PlannedChange
-    from kvmha.tools.pacemaker.cib import Document, Element
-    from kvmha.tools.pacemaker.crm_mon import ResourceStatus
+from kvmha.tools.pacemaker.cib import Document, Element, move_constraint, simulated_events, stay_constraint
+from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
 
 def find_source(root: Element, seen: ResourceStatus | None) -> str:

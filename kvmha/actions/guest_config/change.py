@@ -4,38 +4,31 @@ from __future__ import annotations
 
 import functools
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping
 
 from kvmha.actions.admission import definition as definitions
+from kvmha.actions.admission.author import Author
+from kvmha.actions.admission.definition import Definition
 from kvmha.actions.guest_config import guest_fields, live_description, open_disks, resource_change
 from kvmha.cluster.description import primary_role, stored_description
 from kvmha.cluster.description.configuration.resources import allowed_lock_s
-from kvmha.cluster.description.fields import Guest
+from kvmha.cluster.description.fields import ClusterDescription, Guest
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.guest_sizes import can_migrate, drbd_resource
 from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
+from kvmha.host import Host
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import editor, stopped_backups, target_role
+from kvmha.tools.pacemaker.cib import Cib, Document, Element, Resource, editor, stopped_backups, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from kvmha.actions.admission.author import Author
-    from kvmha.actions.admission.definition import Definition
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Document, Element, Resource
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 ONLY_DESCRIBED = ("backup", "boot_time", "recovery_limit")
 """Fields that change nothing in a guest's resource: only the description has them."""

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.admission import safety
+from kvmha.host import Host
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.tools.pacemaker import cib, crm_resource, probes
-from kvmha.tools.pacemaker.cib import move_constraint, node_status
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Document, Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
+from kvmha.tools.pacemaker.cib import Cib, Document, Element, move_constraint, node_status
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 NO_START = "could not start again"
 """What the monitor says of a running guest whose definition or parameters have become wrong."""

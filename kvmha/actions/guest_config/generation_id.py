@@ -7,19 +7,15 @@ from __future__ import annotations
 
 import secrets
 import uuid
-from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config.change import read_definitions
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
+from kvmha.host import Host
 from kvmha.tools.domain import moved_definition
 from kvmha.tools.domain.moved_definition import GENIDS
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import guest_definitions, own_properties
-
-if TYPE_CHECKING:
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, guest_definitions, own_properties
 
 
 def renew(host: Host, guest: str, options: ChangeOptions) -> None:

@@ -3,26 +3,20 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable
+from typing import Any
 
 import yaml
 
 from kvmha.actions.guest_config.machine_fields import EXPECTED, PATHS, join_units
 from kvmha.cluster.description import parsers, validation
-from kvmha.cluster.description.fields import Guest
+from kvmha.cluster.description.fields import ClusterDescription, Guest
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.yaml_editor import format_node
-from kvmha.cluster.description.yaml_reader import Reader, build_record
+from kvmha.cluster.description.yaml_reader import Field, Reader, build_record
 from kvmha.errors import UserError, no_such
 from kvmha.record import Record, plain
 from kvmha.remedy import about, join
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
-    from typing import Any
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.cluster.description.yaml_reader import Field
 
 FIXED = {
     "name": "the name comes from the guest's definition",

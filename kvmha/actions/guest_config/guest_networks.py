@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.cluster.description import parsers
 from kvmha.errors import UserError
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, choose_network, list_networks
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 
 def parse_networks(subject: str, text: str) -> dict[str, str]:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.cluster.description import parsers
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError, no_such
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import vlan_bridges
 from kvmha.policy.vlan_bridges import LAST_VLAN, LONGEST_NAME
@@ -21,14 +22,8 @@ from kvmha.tools import libvirt
 from kvmha.tools.domain.interfaces import Port
 from kvmha.tools.libvirt import hook
 from kvmha.tools.network import bridges
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.actions.guest_config.guest_store import GuestStore
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 NO_VLAN = "none"
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config import change, guest_fields
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_config.machine_fields import not_valid
 from kvmha.cluster.description.configuration.resources import guest_params
-from kvmha.cluster.description.fields import Guest, NewGuests
+from kvmha.cluster.description.fields import ClusterDescription, Guest, NewGuests
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.cluster.state import node_processors
@@ -18,17 +19,11 @@ from kvmha.host import CommandError
 from kvmha.nodes import own_name
 from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import CLUSTER, describe_cpu, describe_lacks, find_chipset
+from kvmha.policy.processors import Cpu
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.accelerator import is_emulated
 from kvmha.tools.domain.processor import set_cpu, set_machine
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.actions.guest_config.guest_store import GuestStore
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.policy.processors import Cpu
 
 FIELDS = ("cpu", "machine")
 

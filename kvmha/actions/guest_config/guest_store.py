@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from kvmha import decision_journal
 from kvmha.actions.admission import (
@@ -17,17 +17,19 @@ from kvmha.actions.admission import (
     same_things,
     unsafe_devices,
 )
+from kvmha.actions.admission.author import Author
 from kvmha.actions.command_frame import guest_watch
-from kvmha.actions.command_frame.frame import SAME_COMMAND, operate
+from kvmha.actions.command_frame.frame import SAME_COMMAND, Operation, operate
 from kvmha.actions.guest_config import old_configurations
-from kvmha.actions.guest_config.change import find_guest, read_definitions
+from kvmha.actions.guest_config.change import GuestChange, find_guest, read_definitions
 from kvmha.actions.guest_config.old_configurations import History
 from kvmha.cluster.description import description_text, primary_role
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import ObjectionsError, UserError
-from kvmha.host import CommandError
-from kvmha.policy.claims import CHANGE
+from kvmha.host import CommandError, Host
+from kvmha.policy.claims import CHANGE, ClaimKind
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
@@ -35,21 +37,11 @@ from kvmha.storage import left_disks
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
 from kvmha.tools.domain.completion import list_inherited_notes
 from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-
-    from kvmha.actions.admission.author import Author
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.policy.claims import ClaimKind
-    from kvmha.tools.pacemaker.cib import Document
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 START_TIMEOUT_S = 600.0
 """Seconds for the cluster to start a guest: its own timeout may be long."""

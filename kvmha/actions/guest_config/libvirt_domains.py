@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.admission.libvirt_access import LIBVIRT_URI, domains_at
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import forgets_tpm
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.libvirt.definitions import KeptDomain
+from kvmha.tools.libvirt.definitions import KeptDomain
 
 
 def read_domain(host: Host, name: str) -> KeptDomain:

@@ -7,7 +7,8 @@ apart, or places them, is read: a change is then the difference between two desc
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
+from typing import Any
 
 from kvmha.cluster.description import pool_resources, primary_role
 from kvmha.cluster.description.configuration.resources import UNLOCKED_FIRST
@@ -15,16 +16,10 @@ from kvmha.cluster.description.fields import CLUSTER, ClusterDescription, DrbdRe
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.live_fields import read_fields
 from kvmha.cluster.description.yaml_reader import build_record, defaults
+from kvmha.host import Host
 from kvmha.policy.timing import NFS_LEASE_S
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Resource
+from kvmha.tools.pacemaker.cib import Cib, Resource, pool_disks
 
 DRBD_LINKS = "/dev/drbd/by-res"
 """Where udev links the devices of each DRBD resource, by volume."""

@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha import dates
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS
+from kvmha.host import Host
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.remedy import advise
-from kvmha.tools.pacemaker.cib import guest_definitions, own_properties, pool_disks
-from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.pacemaker.cib import Document, guest_definitions, own_properties, pool_disks
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 
 FOLDER = "/var/lib/kvmha/lost-configurations"
 """It has a folder for each, with cib.xml, the guests' definitions, DRBD's files, and MISSING."""

@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config import change
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.cluster.description import render
 from kvmha.tools import libvirt
 from kvmha.tools.domain import hyperv, new_machine, parse_tree, sizes
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.libvirt.capabilities import Capabilities, Offer
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.actions.guest_config.guest_store import GuestStore
 
 TIMEOUT_S = 30.0
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.record import Record
 from kvmha.storage import definition_copies
 from kvmha.tools import libvirt
@@ -18,13 +19,8 @@ from kvmha.tools.domain import disk_elements, disk_sources, parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 FOLDER = "/var/lib/pacemaker/cib"
 

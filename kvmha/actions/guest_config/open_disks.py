@@ -6,23 +6,17 @@ node fenced. The configuration names these disks, so that their ties can go once
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable
 
 from kvmha.actions.admission import libvirt_access, safety
+from kvmha.cluster.description.fields import DrbdResource
 from kvmha.cluster.description.guest_sizes import DRBD_DEVICE, drbd_resource
 from kvmha.cluster.state.guest_processes import read_identity
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
-
-    from kvmha.cluster.description.fields import DrbdResource
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Element, Resource
+from kvmha.tools.pacemaker.cib import Cib, Element, Resource, own_properties
 
 BLOCK = "kvmha-open-disks"
 """handlers/has-work looks for this id."""

@@ -10,33 +10,28 @@ from __future__ import annotations
 import functools
 import hashlib
 import uuid
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Sequence
+from typing import NoReturn
 
 from kvmha import dates
 from kvmha.actions.admission import conflicts, definition, libvirt_access, safety
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_config import change, guest_fields
 from kvmha.actions.guest_config.addition import Addition, add_planned
+from kvmha.actions.guest_config.change import GuestChange
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.pools import held_disks
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.errors import UserError, advise_again
+from kvmha.host import Host
 from kvmha.policy.formats import format_bytes, format_list
 from kvmha.policy.pool_users import is_named
-from kvmha.policy.pools import DELETING, MADE, MAKING
+from kvmha.policy.pools import DELETING, MADE, MAKING, PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.domain import new_machine
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-    from typing import NoReturn
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import GuestStore
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element
 
 FILLED = "filled:"
 """What the origin of a disk begins with that only waits for its guest to be added; a digest of the command follows."""

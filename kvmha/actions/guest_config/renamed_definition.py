@@ -7,18 +7,14 @@ copies that all nodes keep by UUID.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.firmware.paths import NVRAM, NVRAM_FOLDER, find_local_paths, parse_paths
+from kvmha.host import Host
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.editor import (
     DomainEditor,
     append,
     make,
 )
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 
 def rename(host: Host, xml: str, name: str) -> str:

@@ -6,18 +6,13 @@ described there. What neither of them mentions stays as it is.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.description import primary_role, render
 from kvmha.cluster.description.configuration import GUESTS_BEFORE_DEVICES
 from kvmha.cluster.description.configuration.resources import UNLOCKED_FIRST, disk_constraints
+from kvmha.cluster.description.fields import ClusterDescription, Guest
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import applied_digests, difference, editor, merge
-
-if TYPE_CHECKING:
-    from kvmha.cluster.description.fields import ClusterDescription, Guest
-    from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.cib import Cib, Element, applied_digests, difference, editor, merge
 
 REFERENCES = ("rsc", "with-rsc", "first", "then")
 """The attributes of constraints that name a resource."""

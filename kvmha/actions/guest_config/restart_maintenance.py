@@ -6,20 +6,16 @@ of such a node for stopped, and would start them a second time.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import dates
 from kvmha.nodes import lock
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import editor, node_status
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.nodes.access import NodeAccess
 
 MODE = "maintenance-mode"
 

@@ -8,16 +8,12 @@ from __future__ import annotations
 import hashlib
 import os
 import stat
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
+from kvmha.host import Host
 from kvmha.storage.disks import read_chain
+from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.host import Host
-    from kvmha.tools.domain.disks import Disk, Image
 
 
 def identify_running(disk: Disk) -> str:

@@ -6,17 +6,15 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from kvmha.alert import frozen_guest
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.libvirt.backup import thaw_later_argv
+from kvmha.tools.libvirt.backup import GuestBackup, thaw_later_argv
 from kvmha.tools.systemd import systemctl
 
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.tools.libvirt.backup import GuestBackup
 
 FREEZE_LIMIT = 4
 """Seconds after which a guest's file systems are let go whatever happens; that takes up to one more."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
@@ -13,16 +13,12 @@ from kvmha.firmware import paths
 from kvmha.firmware.copies import MAX_BYTES
 from kvmha.firmware.paths import NVRAM, TPM_FOLDER, TPM_STATES
 from kvmha.firmware.state import GuestFirmware
+from kvmha.host import Host
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.storage import guest_user
 from kvmha.tools.domain import parse_identity
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
 
 FILE_LIMIT = 30.0
 

@@ -11,35 +11,28 @@ silence nor its pause for a failure, and kvmha cluster watch resumes it if the c
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha import running_command
 from kvmha.actions.admission import libvirt_access, safety
-from kvmha.actions.command_frame.frame import UnfinishedError
+from kvmha.actions.command_frame.frame import Operation, UnfinishedError
+from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_data.freeze import has_agent
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, GUEST_AGENTS
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Undisturbed
 from kvmha.policy import guest_state
+from kvmha.policy.guest import GuestState
 from kvmha.policy.timing import STOP_RESERVE_S
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.libvirt import LibvirtError, kept_shutdown
 from kvmha.tools.libvirt.kept_shutdown import KeptShutdown
 from kvmha.tools.pacemaker import cib, rest
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import move_constraint, target_role
+from kvmha.tools.pacemaker.cib import Document, move_constraint, target_role
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.guest import GuestState
-    from kvmha.tools.pacemaker.cib import Document
 
 LEAST_WAIT_S = 180.0
 """Seconds for which a guest is waited for, unless the timeout of its stop is longer."""

@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.actions.guest_data.guest_view import ViewError
 from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
 from kvmha.cluster.state import node_facts
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.errors import UserError, no_such
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.own_constraints import DISK_COPY, MOVE
-from kvmha.tools.pacemaker.cib import guest_definitions
+from kvmha.tools.pacemaker.cib import Document, guest_definitions
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-    from kvmha.tools.pacemaker.cib import Document
 
 
 def are_guests_moved(snapshot: ClusterSnapshot) -> bool:

@@ -9,19 +9,22 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import guest_watch
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_data import stopped_disks
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
 from kvmha.actions.pools import held_disks
 from kvmha.actions.pools.folder_storage import AFTER_A_DEATH
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError, no_such
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import stopped_resources
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
@@ -29,18 +32,9 @@ from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped
+from kvmha.tools.pacemaker.cib import Element, kept_stopped
+from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 from kvmha.tools.qemu import qemu_nbd, qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 
 LIBVIRT_TIMEOUT_S = 15.0
 

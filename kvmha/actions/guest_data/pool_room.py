@@ -6,29 +6,22 @@ Invariant: a person's snapshot goes last, only from a pool that cannot grow, and
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 
 from kvmha import alert, system_log
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.guest_data import removed_snapshots, snapshot_volumes
-from kvmha.host import CommandError, CommandMissing
+from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
+from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.nodes import own_name
 from kvmha.policy import disk_snapshots, thin_room
 from kvmha.policy.claims import READ
-from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT
+from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, DiskSnapshot
 from kvmha.policy.formats import format_bytes
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm, thin_pools
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractContextManager
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
-    from kvmha.host import Host
-    from kvmha.policy.disk_snapshots import DiskSnapshot
-    from kvmha.tools.block.lvm import ThinPool
+from kvmha.tools.block.lvm import ThinPool
 
 METADATA_BLOCK = 4096
 

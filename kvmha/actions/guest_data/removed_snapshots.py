@@ -3,18 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.actions.guest_data import snapshot_volumes
-from kvmha.host import CommandMissing
+from kvmha.host import CommandMissing, Host
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
 
 BLOCK = "kvmha-removed-snapshots"
 """Has a property for each such node, with the ids."""

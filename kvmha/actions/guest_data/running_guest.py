@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.guest_identity import effective_params, read_guest_identity
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain.definition import parse_domain
 from kvmha.tools.libvirt import LibvirtError, domain_log
+from kvmha.tools.pacemaker.cib import Cib
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib
 
 SHUTDOWN = "shutdown"
 POWER_CUT = "power-cut"

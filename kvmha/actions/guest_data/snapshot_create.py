@@ -5,25 +5,19 @@ from __future__ import annotations
 import contextlib
 import functools
 import secrets
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
-from kvmha.actions.guest_data.thin_replicas import NotThinError
+from kvmha.actions.guest_data.freeze import FrozenGuest
+from kvmha.actions.guest_data.thin_replicas import NotThinError, ReplicatedDisk
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Undisturbed
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, DiskSnapshot
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.block import lvm
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-
-    from kvmha.actions.guest_data.freeze import FrozenGuest
-    from kvmha.actions.guest_data.thin_replicas import ReplicatedDisk
-    from kvmha.host import Host
-    from kvmha.tools.block.lvm import ThinVolume
+from kvmha.tools.block.lvm import ThinVolume
 
 
 class NewSnapshot(Record):

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
+from kvmha.host import Host
 from kvmha.policy.disk_snapshots import DiskSnapshot
 from kvmha.record import Record
 from kvmha.tools.block import lvm
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.host import Host
-    from kvmha.tools.block.lvm import ThinVolume
+from kvmha.tools.block.lvm import ThinVolume
 
 FORMAT = "kvmha-snapshot-1"
 """The tag of our volumes, with the version of the other tags."""

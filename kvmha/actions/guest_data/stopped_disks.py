@@ -6,29 +6,23 @@ The cluster is asked before, meanwhile and at the end. Nothing keeps it from sta
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping
 
 from kvmha import running_command
 from kvmha.actions.command_frame import guest_watch, unfinished
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_data.disk_identity import identify_stopped
 from kvmha.actions.guest_data.guest_files import read_stopped_guest_files
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.actions.pools import held_disks
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.remedy import with_remedy
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.domain import parse_identity
-from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import Element
 from kvmha.tools.qemu import qemu_block, qemu_nbd
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.host import Host
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.pacemaker.cib import Element
 
 QUERY_INTERVAL = 5.0
 """Seconds between two looks at the cluster."""

@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha import DRBD_MAJOR
 from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError
-from kvmha.host import CommandMissing
+from kvmha.host import CommandMissing, Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.replica import IN_STEP, PRIMARY
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
+from kvmha.tools.block.lvm import ThinVolume
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.drbd import commands, generation
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.tools.block.lvm import ThinVolume
 
 TIMEOUT_S = 30.0
 

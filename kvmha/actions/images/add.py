@@ -7,30 +7,25 @@ from __future__ import annotations
 
 import functools
 import hashlib
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Mapping
+from typing import Literal
 
 from kvmha.actions.admission import safety
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.command_frame.progress import Progress
-from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.actions.images import catalog, downloads, formats, inventory, node_copies, own_copies, sources
 from kvmha.actions.images.catalog import Image
+from kvmha.actions.images.downloads import Checksum
 from kvmha.actions.images.inventory import ListedImage
+from kvmha.actions.images.node_copies import NodeImages
+from kvmha.actions.images.sources import Source
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.actions.images.downloads import Checksum
-    from kvmha.actions.images.node_copies import NodeImages
-    from kvmha.actions.images.sources import Source
-    from kvmha.host import Host
 
 ImageResult = Literal["added", "copied", "unchanged", "removed"]
 

@@ -9,20 +9,15 @@ from __future__ import annotations
 import json
 import os
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.errors import UserError, no_such
+from kvmha.host import Host
 from kvmha.record import Record, plain
 from kvmha.remedy import about, advise
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
 
 FOLDER = "/var/lib/kvmha/images"
 

@@ -4,26 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.actions.admission import safety
+from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.images import catalog, inventory, node_copies, own_copies
+from kvmha.actions.images.catalog import Image
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
+from kvmha.tools.pacemaker.cib import Document, own_properties
 from kvmha.tools.systemd import background, systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.images.catalog import Image
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
 
 UNIT = "kvmha-images"
 RETRY = "5min"

@@ -9,15 +9,12 @@ import io
 import lzma
 import re
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
 from kvmha.errors import UserError
 from kvmha.record import Record
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
 
 UNPACKERS = {b"\xfd7zXZ\0": lzma.LZMAFile, b"\x1f\x8b\x08": gzip.open, b"BZh": bz2.BZ2File}
 """By the first bytes of a file."""

@@ -7,21 +7,17 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
-from kvmha.host import CommandError, ending_with_us
+from kvmha.host import CommandError, Host, ending_with_us
+from kvmha.policy.boot_choice import DiskContent
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.formats import format_bytes
 from kvmha.storage.copier import Piece
 from kvmha.tools.guest_images import boot_sectors
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_io
 from kvmha.tools.vmware import vmdk
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.boot_choice import DiskContent
 
 HEAD = 2 << 20
 """Bytes in which qcow2 and VMDK name other files."""

@@ -4,21 +4,17 @@ from __future__ import annotations
 
 import os
 import shlex
-from typing import TYPE_CHECKING
 
 from kvmha.actions.images import downloads, examination
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.boot_choice import DiskContent
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage.copier import Piece
 from kvmha.tools.qemu import qemu_img
 from kvmha.tools.vmware import vmdk
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.boot_choice import DiskContent
 
 SECTOR = 2048
 

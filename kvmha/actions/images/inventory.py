@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.actions.admission import safety
 from kvmha.actions.guest_config.change import read_definitions
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.images import catalog, node_copies, own_copies
+from kvmha.actions.images.catalog import Image
+from kvmha.actions.images.node_copies import NodeImages
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record, plain
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.actions.images.catalog import Image
-    from kvmha.actions.images.node_copies import NodeImages
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
 class ListedImage(Record):

@@ -5,28 +5,23 @@ from __future__ import annotations
 import contextlib
 import functools
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Mapping
 
 from kvmha.actions.admission import safety
-from kvmha.actions.command_frame.progress import Progress, say_nothing
+from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.images import catalog, own_copies, sources
+from kvmha.actions.images.catalog import Image
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER
 from kvmha.errors import UserError
+from kvmha.host import Completed, Host
 from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_config.guest_store import GuestStore
-    from kvmha.actions.images.catalog import Image
-    from kvmha.host import Completed, Host
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib
 
 AT_NODE = ("kvmha", "image", "at-node")
 

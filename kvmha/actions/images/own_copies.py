@@ -5,22 +5,17 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
 
-from kvmha.actions.images.catalog import FILE, FOLDER, ISO, NAME
+from kvmha.actions.images.catalog import FILE, FOLDER, ISO, NAME, Image
 from kvmha.errors import UserError, cannot_write
+from kvmha.host import Host
 from kvmha.nodes import lock, own_name
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import guest_user
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from kvmha.actions.images.catalog import Image
-    from kvmha.host import Host
 
 # The smaller of these stays free: Pacemaker keeps its configuration on the same file system, as a rule.
 RESERVE_BYTES = 2 * GIB

@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.actions.admission import safety
-from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests
 from kvmha.actions.images import catalog, inventory, node_copies
 from kvmha.actions.images.add import ImageChange
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element
 
 REMOVED = "the image is removed; each node deletes its copy by itself"
 

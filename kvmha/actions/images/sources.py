@@ -5,20 +5,16 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 from urllib.parse import unquote
 
 from kvmha.actions.images import catalog, downloads
 from kvmha.errors import UserError, cannot_read
+from kvmha.host import Host
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
 
 STDIN = "-"
 CHUNK_BYTES = 1 << 20

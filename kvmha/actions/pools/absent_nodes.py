@@ -5,12 +5,8 @@ Invariant: a node that is only not seen is not among them. It may run guests, an
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
 def list_off(status: ClusterStatus) -> set[str]:

@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.actions.pools.folder_storage import FolderStorage
 from kvmha.actions.pools.rbd_storage import RbdStorage
+from kvmha.actions.pools.storage import PoolStorage
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError, no_such
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import pools
@@ -25,17 +28,11 @@ from kvmha.policy.pool_state import PRUNE_NOW
 from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks
+from kvmha.tools.pacemaker.cib import Cib, Element, pool_disks
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.actions.pools.storage import PoolStorage
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
     from kvmha.record import FieldOf
-    from kvmha.tools.pacemaker.cib import Cib, Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 KINDS: dict[str, type[PoolStorage]] = {"drbd": DrbdStorage, "folder": FolderStorage, "rbd": RbdStorage}
 

@@ -4,30 +4,23 @@ from __future__ import annotations
 
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.actions.pools import absent_nodes
+from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, KEPT, definition_path
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import pool_users
 from kvmha.policy.guest_claims import STANDS_ON, WRITES, Claim
-from kvmha.policy.pool_users import NodeUsers
+from kvmha.policy.pool_users import DiskUsers, NodeUsers
+from kvmha.policy.pools import PoolDisk
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.storage.exclusive_use import read_claims, with_aliases
 from kvmha.stored_json import from_plain
-from kvmha.tools.pacemaker.cib import guest_definitions, pool_disks, site_records
+from kvmha.tools.domain.disks import Disk
+from kvmha.tools.pacemaker.cib import Cib, Document, guest_definitions, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.qemu import qemu_img, qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.actions.pools.cluster_pools import ClusterPools
-    from kvmha.host import Host
-    from kvmha.policy.pool_users import DiskUsers
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.pacemaker.cib import Cib, Document
 
 STORAGE_TIMEOUT_S = 30.0
 """For all files on one node; a server that is away never answers."""

@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
-from typing import TYPE_CHECKING
 
 from kvmha import FENCE_MARKS, SPLIT_BRAIN_MARKS
 from kvmha.cluster.description.node_files import with_host_name
 from kvmha.cluster.description.pool_resources import data_volume, metadata_volume
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.pools import PoolDisk
+from kvmha.policy.replica import Replica
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.resources.drbd import lasting_file
@@ -18,11 +19,6 @@ from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
 from kvmha.tools.drbd.metadata_dump import BITMAP_RATIO
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.policy.replica import Replica
 
 TIMEOUT_S = 60.0
 METADATA_TIMEOUT_S = 600.0

@@ -3,23 +3,17 @@
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.description import render
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, promotion_constraints
-from kvmha.tools.pacemaker.cib import editor, kept_stopped
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
+from kvmha.tools.pacemaker.cib import Element, editor, kept_stopped
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 TIMEOUT_S = 60.0
 WAIT_S = 900.0

@@ -9,39 +9,32 @@ from __future__ import annotations
 
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import TypeVar
+from xml.etree import ElementTree
 
 from kvmha.actions.pools import absent_nodes, drbd_resources, held_disks, lone_replica, replica_bans, replica_doubts
 from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.actions.pools.drbd_node import DrbdNode, owner_tag
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description import node_files, pool_resources, render
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.pool_resources import data_volume
 from kvmha.cluster.description.resource_ids import drbd_device_id
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import pools, thin_layout
-from kvmha.policy.pools import MADE, MAKING, MISSING, READY, PoolUse
-from kvmha.policy.replica import IN_STEP
+from kvmha.policy.pools import MADE, MAKING, MISSING, READY, PoolDisk, PoolUse
+from kvmha.policy.replica import IN_STEP, Replica
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands, generation
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import is_true, pool_disks
+from kvmha.tools.pacemaker.cib import Cib, Element, is_true, pool_disks
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Sequence
-    from typing import TypeVar
-    from xml.etree import ElementTree
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.policy.replica import Replica
-    from kvmha.tools.pacemaker.cib import Cib, Element
-
-    T = TypeVar("T")
+T = TypeVar("T")
 
 CONNECT_S = 90.0
 POLL_S = 0.5

@@ -6,16 +6,11 @@ Invariant: what cannot be seen counts as unencrypted.
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
-from kvmha.host import CommandError
+from kvmha.actions.pools.storage import PoolStorage
+from kvmha.host import CommandError, Host
 from kvmha.tools.block import dm_crypt
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.actions.pools.storage import PoolStorage
-    from kvmha.host import Host
 
 SCRATCH_FOLDERS = ("/var/tmp", "/var/lib/libvirt")
 """Where restores, pulls, rehearsals and backups keep data of such a disk for a while."""

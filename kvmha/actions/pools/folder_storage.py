@@ -8,27 +8,21 @@ from __future__ import annotations
 
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Collection
+from xml.etree import ElementTree
 
 from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandFailed
-from kvmha.policy.pools import MAKING, PoolUse
+from kvmha.host import CommandError, CommandFailed, Completed
+from kvmha.policy.pools import MAKING, PoolDisk, PoolUse
 from kvmha.policy.timing.operations import NFS_LEASE_S
 from kvmha.remedy import about
 from kvmha.storage import guest_user
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.linux import mountinfo
+from kvmha.tools.pacemaker.cib import Cib
 from kvmha.tools.qemu import qemu_img, qemu_io, qemu_nbd
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-    from xml.etree import ElementTree
-
-    from kvmha.host import Completed
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Cib
 
 AFTER_A_DEATH = f"if a node has just died, NFS keeps its lock for about {NFS_LEASE_S} s: try again then"
 

@@ -8,28 +8,26 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha import DRBD_MAJOR, HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX, running_command
 from kvmha.actions.admission import safety
 from kvmha.errors import UserError, advise_again
-from kvmha.host import CommandError, ending_with_us
+from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.ocf.agent import OcfError
+from kvmha.policy.replica import Replica
 from kvmha.remedy import about, advise
 from kvmha.resources.drbd import held_role
 from kvmha.tools import drbd
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.pacemaker import attrd_updater, cib, promotion_constraints
 from kvmha.tools.pacemaker.cib import comparisons
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
-
     from kvmha.actions.command_frame.frame import Operation
-    from kvmha.host import Host
-    from kvmha.policy.replica import Replica
-    from kvmha.tools.domain.disks import Disk
 
 TIMEOUT_S = 30.0
 

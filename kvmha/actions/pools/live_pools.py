@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.admission import safety
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 
 def open_pools(host: Host, report: Callable[[str], None]) -> ClusterPools:

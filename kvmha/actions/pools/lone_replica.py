@@ -2,28 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.admission import safety
 from kvmha.actions.pools import absent_nodes, drbd_resources, held_disks, replica_bans
+from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.cluster.description import primary_role
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.peer_data import EQUAL, is_same_node
-from kvmha.policy.pools import TOO_SMALL
-from kvmha.policy.replica import CONNECTED, DISK_OLDER
+from kvmha.policy.pools import TOO_SMALL, PoolDisk
+from kvmha.policy.replica import CONNECTED, DISK_OLDER, Replica
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks
-
-if TYPE_CHECKING:
-    from kvmha.actions.pools.drbd_node import DrbdNode
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.policy.replica import Replica
-    from kvmha.tools.pacemaker.cib import Cib
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.cib import Cib, pool_disks
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
 def is_alone(replica: Replica) -> bool:

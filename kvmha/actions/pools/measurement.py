@@ -7,35 +7,29 @@ from __future__ import annotations
 
 import functools
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
+from typing import Union
 
 from kvmha import alert
 from kvmha.actions.admission import safety
 from kvmha.actions.pools import prune, replica_bans, stored_samples
+from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.actions.pools.live_pools import open_pools
+from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description.pool_resources import data_volume
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import pool_growth, pool_state, repair_plan
-from kvmha.policy.pool_state import PoolFill, PoolProblem, name_first
+from kvmha.policy.pool_growth import Point
+from kvmha.policy.pool_state import PoolFill, PoolProblem, PoolSample, name_first
 from kvmha.policy.pools import READY, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.tools.ceph import health
 from kvmha.tools.pacemaker import pacemaker_errors
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from typing import Union
-
-    from kvmha.actions.pools.cluster_pools import ClusterPools
-    from kvmha.actions.pools.storage import PoolStorage
-    from kvmha.host import Host
-    from kvmha.policy.pool_growth import Point
-    from kvmha.policy.pool_state import PoolSample
-
-    Finding = Union[PoolUse, PoolProblem]
+Finding = Union[PoolUse, PoolProblem]
 
 TIMEOUT_S = 20.0
 """For all pools together."""

@@ -13,20 +13,17 @@ from __future__ import annotations
 
 import base64
 import contextlib
-from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import used_parts
+from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.cluster.description.pool_resources import drbd_resource, metadata_volume
 from kvmha.host import CommandError
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import byte_ranges
+from kvmha.policy.byte_ranges import Ranges
+from kvmha.policy.pools import PoolDisk
 from kvmha.storage.page_sums import PAGE
 from kvmha.tools.drbd import generation, metadata_dump
-
-if TYPE_CHECKING:
-    from kvmha.actions.pools.drbd_node import DrbdNode
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.byte_ranges import Ranges
-    from kvmha.policy.pools import PoolDisk
 
 TIMEOUT_S = 600.0
 

@@ -8,24 +8,21 @@ from kvmha import dates, system_log
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users
+from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import pool_users
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN
-from kvmha.policy.pools import DELETING, KEPT_S
+from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN, DiskUsers
+from kvmha.policy.pools import DELETING, KEPT_S, PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties, pool_disks, site_records
+from kvmha.tools.pacemaker.cib import Cib, Element, own_properties, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import PROPERTY
 
 if TYPE_CHECKING:
-    from kvmha.actions.pools.cluster_pools import ClusterPools
-    from kvmha.policy.pool_users import DiskUsers
-    from kvmha.policy.pools import PoolDisk
     from kvmha.record import FieldOf
-    from kvmha.tools.pacemaker.cib import Cib, Element
 
 
 class KeptDisk(Record):

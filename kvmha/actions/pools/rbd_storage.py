@@ -7,7 +7,7 @@ deleted, the id is in its name instead. No other image is changed.
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 from xml.etree import ElementTree
 
 from kvmha.actions.pools.disk_element import make_disk_element
@@ -15,17 +15,12 @@ from kvmha.actions.pools.storage import PoolStorage
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.package_names import advise_install
-from kvmha.policy.pools import MAKING, READY
+from kvmha.policy.pools import MAKING, READY, PoolDisk, PoolUse
 from kvmha.remedy import with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.ceph import cluster, rbd
 from kvmha.tools.libvirt import ceph_secret
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.policy.pools import PoolDisk, PoolUse
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib
 
 ID_KEY = "kvmha-disk"
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users, drbd_resources, new_replica, replica_bans
+from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.pool_resources import data_volume
@@ -17,21 +18,14 @@ from kvmha.nodes.lock import HeldError
 from kvmha.policy import pool_users, repair_plan
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.pools import DELETING, MADE, MISSING, READY, TOO_SMALL
-from kvmha.policy.repair_plan import MAKE, NO_ROOM, WAIT, LackingReplica
+from kvmha.policy.pools import DELETING, MADE, MISSING, READY, TOO_SMALL, PoolDisk
+from kvmha.policy.repair_plan import MAKE, NO_ROOM, WAIT, LackingReplica, RepairVerdict
 from kvmha.policy.replica import DISKLESS
 from kvmha.record import Record
 from kvmha.remedy import about, advise, join, with_remedy
+from kvmha.tools.block.lvm import Volume
 from kvmha.tools.pacemaker import cib, crm_resource
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.actions.pools.cluster_pools import ClusterPools
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.policy.repair_plan import RepairVerdict
-    from kvmha.tools.block.lvm import Volume
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element
 
 MOST_PERCENT = 95
 """How full a repair may leave a thin pool."""

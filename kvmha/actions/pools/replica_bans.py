@@ -6,21 +6,14 @@ would fail without the volumes, and DRBD gives up the connection to a replica th
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterator
 
 from kvmha.cluster.description.resource_ids import drbd_clone_id
-from kvmha.policy.pool_state import PoolProblem, name_first
-from kvmha.policy.pools import MISSING, TOO_SMALL
+from kvmha.policy.pool_state import PoolProblem, PoolSample, name_first
+from kvmha.policy.pools import MISSING, TOO_SMALL, PoolDisk
 from kvmha.policy.protection import REDUCED
 from kvmha.remedy import advise
-from kvmha.tools.pacemaker.cib import editor
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
-    from kvmha.policy.pool_state import PoolSample
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.cib import Cib, Element, editor
 
 WORDS = {MISSING: "has no replica of", TOO_SMALL: "has too small a replica of"}
 

@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.policy import replica_comparison
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.pacemaker.cib import comparisons, pool_disks
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 
 SUSPECT = "not compared yet, and a replica that kvmha 0.4.0 has made may be empty beyond 1 TiB"
 

@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import abc
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection
+from xml.etree import ElementTree
 
+from kvmha.cluster.description.fields import ClusterDescription, Pool
+from kvmha.nodes.access import NodeAccess
+from kvmha.policy.pools import PoolDisk, PoolUse
 from kvmha.policy.units import MIB
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-    from xml.etree import ElementTree
-
-    from kvmha.cluster.description.fields import ClusterDescription, Pool
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.pools import PoolDisk, PoolUse
-    from kvmha.storage.copier import DiskImage
-    from kvmha.tools.pacemaker.cib import Cib, Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.storage.copier import DiskImage
+from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
 class PoolStorage(abc.ABC):

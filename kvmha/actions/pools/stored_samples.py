@@ -6,21 +6,19 @@ A file that is missing or damaged is no samples.
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.policy import pool_state
-from kvmha.policy.pool_state import PoolSample
+from kvmha.policy.pool_growth import Point
+from kvmha.policy.pool_state import PoolSample, PoolState
+from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record, plain
 from kvmha.stored_json import from_plain
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
     from kvmha.cluster.description.fields import Pool
     from kvmha.host import Host
-    from kvmha.policy.pool_growth import Point
-    from kvmha.policy.pool_state import PoolState
-    from kvmha.policy.pools import PoolDisk
 
 LATEST = "/var/lib/kvmha/pools/latest.json"
 HISTORY = "/var/lib/kvmha/pools/history.json"

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import byte_ranges
+from kvmha.policy.byte_ranges import Ranges
 from kvmha.storage import thin_blocks
 from kvmha.tools.block import lvm
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.byte_ranges import Ranges
 
 AT_NODE = ("kvmha", "pool", "at-node", "--used")
 

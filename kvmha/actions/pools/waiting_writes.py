@@ -6,23 +6,17 @@ Pacemaker would fence the node with all its guests.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import pool_state
+from kvmha.policy.pools import PoolDisk
 from kvmha.remedy import about
 from kvmha.tools.block import dmsetup, thin_pools
-from kvmha.tools.pacemaker.cib import pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.pacemaker.cib import Document, pool_disks
 
 
 def refuse_guest_stop(host: Host, live: Document, name: str, node: str) -> None:

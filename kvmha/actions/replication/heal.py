@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import json
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.replication import replica_query, resync
+from kvmha.actions.replication.resync import OnProgress, ResyncEnd
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import split_brain
 from kvmha.policy.formats import format_list
 from kvmha.policy.replica import CONNECTED, STANDALONE
+from kvmha.policy.split_brain import SplitReplica
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.resources.drbd import peer_data_store, split_brain_mark
@@ -25,13 +27,6 @@ from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.stored_json import from_plain
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from kvmha.actions.replication.resync import OnProgress, ResyncEnd
-    from kvmha.host import Host
-    from kvmha.policy.split_brain import SplitReplica
 
 COMMAND_TIMEOUT_S = 30.0
 """Seconds for one command."""

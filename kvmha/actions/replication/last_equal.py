@@ -8,14 +8,10 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.ocf import state_file
 from kvmha.resources.drbd import local_replica, peer_data_store, replica_state
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 PATH = "/var/lib/kvmha/drbd-equal.json"
 

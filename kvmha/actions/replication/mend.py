@@ -6,7 +6,7 @@ guest starts on them, and DRBD never copies from them.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import new_replica
@@ -14,9 +14,11 @@ from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.actions.replication import verify
 from kvmha.cluster.description import primary_role
 from kvmha.errors import UserError, no_such
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import replica_comparison
 from kvmha.policy.claims import READ
+from kvmha.policy.pools import PoolDisk
 from kvmha.policy.replica import CONNECTED, DISKLESS, PRIMARY
 from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.remedy import about, advise, join
@@ -25,14 +27,7 @@ from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import comparisons, pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 
 TIMEOUT_S = 60.0
 

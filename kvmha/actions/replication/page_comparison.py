@@ -11,30 +11,25 @@ from __future__ import annotations
 import functools
 import itertools
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
 
 from kvmha.actions.pools import used_parts
 from kvmha.actions.pools.drbd_storage import is_in_step
 from kvmha.cluster.description.pool_resources import drbd_resource
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import byte_ranges
+from kvmha.policy.byte_ranges import Ranges
+from kvmha.policy.pools import PoolDisk
 from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.policy.units import KIB, MIB
 from kvmha.storage import page_sums
 from kvmha.storage.page_sums import DIGITS, PAGE
 from kvmha.tools import drbd
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.byte_ranges import Ranges
-    from kvmha.policy.pools import PoolDisk
-
-    Pages = dict[int, tuple[str, ...]]
-    """By its offset, the sum of a page on each node."""
+Pages = dict[int, tuple[str, ...]]
+"""By its offset, the sum of a page on each node."""
 
 AT_NODE = ("kvmha", "pool", "at-node", "--sums")
 

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import last_equal
 from kvmha.alert import configuration_version
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.ocf import state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy import data_loss, promotion
+from kvmha.policy.data_loss import DataLoss
 from kvmha.policy.formats import format_duration
 from kvmha.policy.replica import STANDALONE
 from kvmha.record import Record
@@ -23,13 +24,7 @@ from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 from kvmha.tools.linux import processes
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.policy.data_loss import DataLoss
-    from kvmha.tools.pacemaker.promotion_constraints import Exclusion
+from kvmha.tools.pacemaker.promotion_constraints import Exclusion
 
 COMMAND_TIMEOUT_S = 20.0
 """Seconds for one command."""

@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.actions.replication.storage_report import StorageCheck, measure_latency
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.replica import PRIMARY
+from kvmha.policy.replica import PRIMARY, Volume
 from kvmha.policy.units import KIB
 from kvmha.resources.drbd import openers
+from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.tools.block import fio
 from kvmha.tools.drbd import commands
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.replica import Volume
-    from kvmha.resources.drbd.local_replica import LocalReplica
 
 TIMEOUT_S = 30.0
 READ_TIMEOUT_S = 7 * 86_400.0

@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.split_brain import SplitReplica
+from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.resources.drbd.local_replica import LocalReplica
 
 QUERY_TIMEOUT_S = 20.0
 """Seconds for a peer to answer: it may be busy booting."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import replica_query
+from kvmha.host import Host
 from kvmha.policy import replica as replicas
 from kvmha.policy import split_brain
 from kvmha.record import plain
@@ -12,9 +14,6 @@ from kvmha.remedy import advise, with_remedy
 from kvmha.resources.drbd import dual_primary, local_replica, split_brain_mark, unfence_peer
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
     from kvmha.policy.split_brain import DataRelation, SplitReplica
 
 

@@ -3,25 +3,20 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from kvmha.host import Host
 from kvmha.policy import resync_progress
 from kvmha.policy.formats import format_duration
-from kvmha.policy.replica import CONNECTED, STANDALONE
+from kvmha.policy.replica import CONNECTED, STANDALONE, Replica
 from kvmha.policy.resync_progress import ResyncProgress, ResyncSample
 from kvmha.record import Record
 from kvmha.resources.drbd.local_replica import not_up_error
 from kvmha.tools import drbd
 from kvmha.tools.drbd import proc
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.policy.replica import Replica
-
-    OnProgress = Callable[[str, str, ResyncProgress], None]
-    """Takes the resource's name, what DRBD is doing, and how far that is."""
+OnProgress = Callable[[str, str, ResyncProgress], None]
+"""Takes the resource's name, what DRBD is doing, and how far that is."""
 
 POLL_S = 1.0
 """Seconds between two queries."""

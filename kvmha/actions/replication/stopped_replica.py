@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import last_equal
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import data_loss, peer_data
+from kvmha.policy.data_loss import DataLoss
 from kvmha.policy.replica import INCONSISTENT, OUTDATED, UNKNOWN, UP_TO_DATE, Peer, PeerVolume, Replica, Volume
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools.drbd import configuration, generation
+from kvmha.tools.drbd.generation import Generation
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.host import Host
-    from kvmha.policy.data_loss import DataLoss
     from kvmha.policy.replica import DiskState
-    from kvmha.tools.drbd.generation import Generation
 
 
 def predict_losses(host: Host, resource: str, dead: Collection[str], *, conf: str) -> tuple[DataLoss, ...]:

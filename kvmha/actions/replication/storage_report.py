@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from kvmha.cluster.html import report_file
 from kvmha.cluster.html.rendering import render
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.host import Host
 
 
 class StorageCheck(Record):

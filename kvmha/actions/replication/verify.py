@@ -7,15 +7,18 @@ from __future__ import annotations
 
 import contextlib
 import math
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Sequence
+from typing import Final
 
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import page_comparison, replica_checks, resync, storage_report
+from kvmha.actions.replication.resync import OnProgress
 from kvmha.actions.replication.storage_report import StorageCheck
-from kvmha.host import CommandError, CommandFailed, CommandMissing
+from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
 from kvmha.policy import replica_comparison, resync_progress
 from kvmha.policy.formats import format_duration, format_kib
-from kvmha.policy.replica import CONNECTED, PRIMARY
+from kvmha.policy.pools import PoolDisk
+from kvmha.policy.replica import CONNECTED, PRIMARY, Replica
 from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.policy.resync_progress import ResyncSample
 from kvmha.policy.units import KIB
@@ -25,17 +28,8 @@ from kvmha.resources.drbd.local_replica import LocalReplica, local_replicas, not
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import comparisons, pool_disks
+from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.actions.replication.resync import OnProgress
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.policy.replica import Replica
-    from kvmha.tools.pacemaker.cib import Cib
 
 ESTABLISHED: Final = "Established"
 """DRBD's state of an idle replication."""

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import alert
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import mend, verify
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import replica_comparison
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import comparisons, pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 ALERT = "replicas-differ"
 

@@ -11,20 +11,22 @@ import functools
 import os
 import shutil
 import uuid as uuids
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import TypeVar
 
 from kvmha.actions.guest_data.guest_files import write_tpm_state
-from kvmha.actions.sandbox.copy_boot import BootWatch
+from kvmha.actions.sandbox.copy_boot import BootResult, BootWatch
 from kvmha.actions.sandbox.copy_network import proof_network
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, TPM_FOLDER
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import lock
 from kvmha.policy import start_checks
 from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.guest import PROOF_UUID, GuestIdentity
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.start_checks import MemoryNeed
+from kvmha.policy.stored_backups import Backup
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.remedy import about
@@ -37,15 +39,7 @@ from kvmha.tools.linux import capacity, security_modules
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_memory, qemu_process
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-    from typing import TypeVar
-
-    from kvmha.actions.sandbox.copy_boot import BootResult
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-
-    T = TypeVar("T")
+T = TypeVar("T")
 
 # What a copy is for; its name ends with the word.
 PROOF = "proof"

@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.policy.backup_records import ANSWERS
+from kvmha.actions.sandbox.copy_group import GuestCopy
+from kvmha.policy.backup_records import ANSWERS, ProofRecord
 from kvmha.remedy import advise
 from kvmha.tools.domain import parse_tree
-
-if TYPE_CHECKING:
-    from kvmha.actions.sandbox.copy_group import GuestCopy
-    from kvmha.policy.backup_records import ProofRecord
 
 
 def format_proof(guest: str, proof: ProofRecord, source: str = "") -> str:

@@ -9,21 +9,18 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import socket
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Union
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.network_links import Address
 from kvmha.tools.domain import proof_definition
 from kvmha.tools.network import dnsmasq, ip, netns, rtnetlink, service_probe
 from kvmha.tools.network.neighbour import ArpPort
+from kvmha.tools.network.service_probe import Service
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Sequence
-    from typing import Union
-
     from kvmha.actions.sandbox.copy_group import GuestCopy
-    from kvmha.host import Host
-    from kvmha.policy.network_links import Address
-    from kvmha.tools.network.service_probe import Service
 
     Interface = Union[ipaddress.IPv4Interface, ipaddress.IPv6Interface]
 

@@ -6,25 +6,20 @@ import contextlib
 import functools
 import shutil
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.guest_data import live_cluster
 from kvmha.cluster.state import cluster_source, node_facts
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.linux import capacity
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.qemu import qemu_memory, qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 RESERVE_KIB = 128 << 10
 """With less available memory than this, the node is about to swap or to kill a process."""

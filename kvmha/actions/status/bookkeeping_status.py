@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.cluster.state import unwritable_files
-from kvmha.policy.protection import REDUCED, WELL, ProtectionPoint
+from kvmha.host import Host
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.protection import REDUCED, WELL, ProtectionPoint, ProtectionStatus
 from kvmha.remedy import advise, join, with_condition
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import ProtectionStatus
 
 _RESTART = (
     advise("kvmha drain {node}"),

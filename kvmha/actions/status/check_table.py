@@ -7,23 +7,25 @@ An error that rests on an assumption is reduced, and leaves the time.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 from kvmha.cluster import check
-from kvmha.cluster.check.rule import ERROR, run_rules
+from kvmha.cluster.check.rule import ERROR, Finding, run_rules
+from kvmha.cluster.facts import Facts
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_duration, format_first
-from kvmha.policy.protection import BAD, NOT_PROTECTED, REDUCED, WELL, ProtectionPoint
+from kvmha.policy.protection import (
+    BAD,
+    NOT_PROTECTED,
+    REDUCED,
+    WELL,
+    GuestProtection,
+    ProtectionPoint,
+    ProtectionStatus,
+)
+from kvmha.policy.protection.records import Level
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, join, remedies_of
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
-
-    from kvmha.cluster.check.rule import Finding
-    from kvmha.cluster.facts import Facts
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import GuestProtection, ProtectionStatus
-    from kvmha.policy.protection.records import Level
 
 POINT = "check"
 

@@ -7,6 +7,7 @@ import functools
 import math
 import tempfile
 import threading
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha import HELD_ROLE_PREFIX
@@ -23,12 +24,13 @@ from kvmha.actions.status import (
 from kvmha.actions.status.guest_agents import GuestAgents
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster_source, constraint_trial, node_report
-from kvmha.cluster.state.cluster_source import ClusterFiles
+from kvmha.cluster.state.cluster_source import ClusterFiles, Source
 from kvmha.cluster.state.node_domains import NodeDomains
+from kvmha.cluster.state.node_report import NodeReport
 from kvmha.cluster.whatif import simulation
 from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import (
@@ -40,31 +42,33 @@ from kvmha.policy import (
     stopped_resources,
     timing,
 )
+from kvmha.policy.claims import Claim
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_count
 from kvmha.policy.pools import MAKING
-from kvmha.policy.protection import BAD, NOT_ASKED, REDUCED, UNKNOWN, WELL, ProtectionPoint, drbd_roles
+from kvmha.policy.protection import (
+    BAD,
+    NOT_ASKED,
+    REDUCED,
+    UNKNOWN,
+    WELL,
+    ProtectionPoint,
+    ProtectionStatus,
+    drbd_roles,
+)
 from kvmha.policy.protection.guests import as_watched
+from kvmha.policy.protection.records import Level, NodeLoss
+from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.tools import alert_conf, drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
-from kvmha.tools.pacemaker.cib import guest_order, node_status, own_properties, pool_disks
+from kvmha.tools.pacemaker.cib import Cib, guest_order, node_status, own_properties, pool_disks
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.cluster.state.cluster_source import Source
-    from kvmha.cluster.state.node_report import NodeReport
-    from kvmha.host import Host
-    from kvmha.policy.claims import Claim
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.protection.records import Level, NodeLoss
     from kvmha.policy.replica import HealthLevel
-    from kvmha.policy.run_state import LibvirtAnswers
-    from kvmha.tools.pacemaker.cib import Cib
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 LIVE_CLUSTER = ClusterFiles()
 

@@ -2,27 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.actions.command_frame import claims, unfinished
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import stopped_resources, unfinished_work
-from kvmha.policy.claims import describe
-from kvmha.policy.protection import BAD, WELL, ProtectionPoint
-from kvmha.policy.unfinished_work import ADD, GROW, MOVE, REMOVE
+from kvmha.policy.claims import Claim, describe
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.protection import BAD, WELL, ProtectionPoint, ProtectionStatus
+from kvmha.policy.unfinished_work import ADD, GROW, MOVE, REMOVE, UnfinishedWork
 from kvmha.remedy import join, with_condition
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.claims import Claim
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.unfinished_work import UnfinishedWork
-    from kvmha.tools.pacemaker.cib import Document
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 NEEDED = ("drbd here", "libvirt", "files")
 """The points whose faults may fail the work on a guest once more."""

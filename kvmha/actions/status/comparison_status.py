@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.pools import replica_doubts
 from kvmha.cluster.description import primary_role
@@ -10,14 +10,9 @@ from kvmha.cluster.description.pool_resources import list_resources
 from kvmha.policy import replica_comparison
 from kvmha.policy.formats import format_count, format_duration, format_kib
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
+from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.remedy import advise
-from kvmha.tools.pacemaker.cib import comparisons, pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.policy.replica_comparison import ReplicaComparison
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 
 POINT = "compared"
 

@@ -8,26 +8,21 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.state.node_domains import choose_uris
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import guest_state
+from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
+from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.remedy import advise
 from kvmha.tools import libvirt
 from kvmha.tools.domain import has_connected_agent
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.policy.run_state import LibvirtAnswers
-    from kvmha.tools.pacemaker.cib import Cib, Resource
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.cib import Cib, Resource
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 INTERVAL_S = 60.0
 """Seconds between two rounds of pings, for a status that is kept up to date."""

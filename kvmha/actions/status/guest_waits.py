@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Mapping, Sequence
+from typing import Literal
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.protection.records import StartWait
-from kvmha.policy.run_state import PAUSED, RUNNING, WAITING
+from kvmha.policy.run_state import PAUSED, RUNNING, WAITING, LibvirtAnswers, RunState
 from kvmha.policy.start_order import WAIT_ATTRIBUTE, WAIT_LIMIT_S, start_waves
 from kvmha.tools.pacemaker import attrd_updater
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.run_state import LibvirtAnswers, RunState
 
 TIMEOUT_S = 5.0
 

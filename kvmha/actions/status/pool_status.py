@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.actions.pools import replica_bans, stored_samples
+from kvmha.cluster.description.fields import Pool
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy import pool_state
-from kvmha.policy.protection import UNKNOWN, ProtectionPoint
+from kvmha.policy.protection import UNKNOWN, ProtectionPoint, ProtectionStatus
 from kvmha.remedy import advise
-from kvmha.tools.pacemaker.cib import pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.cluster.description.fields import Pool
-    from kvmha.host import Host
-    from kvmha.policy.protection import ProtectionStatus
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib, pool_disks
 
 POINT = "pools"
 

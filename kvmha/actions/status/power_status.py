@@ -2,27 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
+from kvmha.cluster.state.cluster_source import Source
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy.formats import format_duration
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionPoint
-from kvmha.policy.shutdown import ATTRIBUTE
+from kvmha.policy.protection.records import Level
+from kvmha.policy.shutdown import ATTRIBUTE, UpsState
 from kvmha.remedy import advise
 from kvmha.tools import nut
-from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.cluster.state.cluster_source import Source
-    from kvmha.host import Host
-    from kvmha.policy.protection.records import Level
-    from kvmha.policy.shutdown import UpsState
-    from kvmha.tools.pacemaker.cib import Cib, Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.cib import Cib, Element, shutdown_hold, ups_drain
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 TIMEOUT_S = 1.0
 """Seconds for a UPS's server, which is asked while the scheduler is, and answers in milliseconds."""

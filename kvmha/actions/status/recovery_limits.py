@@ -3,24 +3,19 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
 
 from kvmha import alert, dates
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import outage_history
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import recovery_objectives
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_seconds
-from kvmha.policy.recovery_objectives import LastVerdict
+from kvmha.policy.protection import ProtectionStatus
+from kvmha.policy.recovery_objectives import LastVerdict, MeasuredRecovery, RecoveryObjective
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.recovery_objectives import MeasuredRecovery, RecoveryObjective
 
 ALERT_TIMEOUT_S = 30.0
 

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.host import Host
 from kvmha.policy.formats import format_bytes, format_count, format_duration
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
 from kvmha.tools.drbd import resyncs
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 SAMPLE_S = 2.0
 

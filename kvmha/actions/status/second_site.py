@@ -2,27 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.actions.command_frame import unfinished
 from kvmha.cluster.description import site_yaml
 from kvmha.cluster.state import cluster_source, site_state
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import site_status
-from kvmha.policy.protection import UNKNOWN, ProtectionPoint
+from kvmha.policy.protection import UNKNOWN, ProtectionPoint, ProtectionStatus
+from kvmha.policy.site import SiteSettings
+from kvmha.policy.site_status import SiteStatus
+from kvmha.policy.site_switch import Watch
 from kvmha.tools.pacemaker import absences, cib, crm_mon
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.site import SiteSettings
-    from kvmha.policy.site_status import SiteStatus
-    from kvmha.policy.site_switch import Watch
 
 NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {site_yaml.PATH})"
 

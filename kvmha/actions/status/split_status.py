@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
-from kvmha.host import CommandError
+from kvmha.cluster.state.node_report import NodeReport
+from kvmha.host import CommandError, Host
 from kvmha.policy import survivor
-from kvmha.policy.protection import WELL
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.protection import WELL, ProtectionStatus
 from kvmha.policy.protection.node_points import judge_split
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.cluster.state.node_report import NodeReport
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import ProtectionStatus
 
 TIMEOUT_S = 5.0
 

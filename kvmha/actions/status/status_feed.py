@@ -4,26 +4,21 @@ from __future__ import annotations
 
 import math
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import Any
 
 from kvmha.actions.command_frame import claims
 from kvmha.actions.status.cluster_status import SchedulerAnswers, gather_status
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import backup_plan, node_room
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.record import plain
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
-
-    from kvmha.cluster.state.cluster_source import ClusterFiles
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.protection import ProtectionStatus
 
 CHECK_INTERVAL_S = 2.0
 """Seconds between two queries of the CIB's version, which also tells of quorum."""

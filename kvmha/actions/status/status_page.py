@@ -6,37 +6,29 @@ It is read-only, and has no values of its own.
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import dates
 from kvmha.actions.status import second_site
 from kvmha.actions.status.cluster_status import LIVE_CLUSTER, gather_status
 from kvmha.cluster.description import site_yaml
 from kvmha.cluster.downtime import drill_store, outage_history
-from kvmha.cluster.downtime.drill_records import PASSED
+from kvmha.cluster.downtime.drill_records import PASSED, Outcome
 from kvmha.cluster.html import report_file
 from kvmha.cluster.html.rendering import render
+from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import fencing_proof, recovery_objectives, site_status
-from kvmha.policy.cluster_snapshot import ADDRESS, GUEST
+from kvmha.policy.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Node
 from kvmha.policy.formats import format_age, format_seconds
-from kvmha.policy.protection import BAD
+from kvmha.policy.protection import BAD, ProtectionStatus
+from kvmha.policy.recovery_objectives import MeasuredRecovery, RecoveryObjective
 from kvmha.policy.run_state import RUNNING
+from kvmha.policy.site_status import SiteStatus
 from kvmha.record import Record
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.cluster.downtime.drill_records import Outcome
-    from kvmha.cluster.state.cluster_source import ClusterFiles
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-    from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.recovery_objectives import MeasuredRecovery, RecoveryObjective
-    from kvmha.policy.site_status import SiteStatus
 
 REFRESH_S = 30
 """Seconds until a browser reads the page again."""

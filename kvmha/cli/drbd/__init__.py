@@ -8,13 +8,11 @@ printed as a command.
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.cli.arguments import add_change_options, seconds
 
 if TYPE_CHECKING:
-    from typing import Any
-
     from kvmha.host import Host
 
 

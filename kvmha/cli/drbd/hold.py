@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.actions.pools import held_disks
+from kvmha.host import Host
 from kvmha.interruption import Interruptible
 from kvmha.resources.drbd.held_role import HeldRole
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 
 def run_hold(args: argparse.Namespace, host: Host) -> int:

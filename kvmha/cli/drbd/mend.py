@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import mend, resync
 from kvmha.cli.drbd.terminal import ProgressLine, confirm_resource
 from kvmha.cli.output import start_report
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
+from kvmha.host import Host
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

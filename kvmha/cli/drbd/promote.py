@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.actions.replication import promote
+from kvmha.actions.replication.promote import PromotionCheck
 from kvmha.cli.drbd.terminal import confirm_resource
 from kvmha.cli.output import start_report
+from kvmha.host import Host
 from kvmha.policy.formats import format_kib
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.actions.replication.promote import PromotionCheck
-    from kvmha.host import Host
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.actions.replication.replica_status import describe_replica
 from kvmha.cli.drbd.terminal import warn
+from kvmha.host import Host
 from kvmha.policy import replica as replicas
 from kvmha.resources.drbd import local_replica
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import math
-from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import resync
 from kvmha.cli.drbd.terminal import ProgressLine
+from kvmha.host import Host
+from kvmha.policy.resync_progress import ResyncProgress
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
-    from kvmha.policy.resync_progress import ResyncProgress
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

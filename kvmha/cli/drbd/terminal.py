@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.cli.messages import check_confirmation, confirm
 from kvmha.policy.formats import format_duration, format_kib
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.policy.resync_progress import ResyncProgress
+from kvmha.policy.resync_progress import ResyncProgress
 
 
 def warn(message: str) -> None:

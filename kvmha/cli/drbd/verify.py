@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import argparse
 
 from kvmha.actions.replication import storage_report, verify, verify_timer
+from kvmha.actions.replication.verify import Comparison
 from kvmha.cli import output
 from kvmha.cli.drbd.terminal import ProgressLine
 from kvmha.cli.storage_report import print_checks
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy.formats import format_kib
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.actions.replication.verify import Comparison
-    from kvmha.host import Host
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

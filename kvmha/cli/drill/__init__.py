@@ -5,18 +5,14 @@ Every verb first reverts a drill whose runner has died.
 
 from __future__ import annotations
 
+import argparse
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from kvmha.cli import output
 from kvmha.features.drill import abort, catalogue, drill_order, orphaned
+from kvmha.host import Host
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 
 def list_drills(args: argparse.Namespace, host: Host) -> int:

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.features.drill import at_node, faults, orphaned
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-
-    from kvmha.host import Host
 
 
 def hello(args: argparse.Namespace, host: Host) -> int:

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
+import argparse
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.cli import output
 from kvmha.cli.drill import revert_orphaned
 from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.downtime.drill_records import Outcome, Recovery
 from kvmha.cluster.html.report_file import write_report
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, drill_statistics, report_page
+from kvmha.features.drill.drill_statistics import Statistics
+from kvmha.host import Host
 from kvmha.policy.failover_timeline import MIN_OUTAGE_S
 from kvmha.record import plain
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.cluster.downtime.drill_records import Outcome, Recovery
-    from kvmha.features.drill.drill_statistics import Statistics
-    from kvmha.host import Host
 
 
 def show_report(args: argparse.Namespace, host: Host) -> int:

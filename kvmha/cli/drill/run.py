@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import json
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cli import output
 from kvmha.cli.drill import report
 from kvmha.cli.messages import check_confirmation, confirm
 from kvmha.cluster.downtime.drill_records import PASSED
 from kvmha.features.drill import gated_run, preparation
+from kvmha.features.drill.preparation import Prepared
 from kvmha.features.drill.request import DrillRequest
+from kvmha.host import Host
 from kvmha.record import plain
-
-if TYPE_CHECKING:
-    import argparse
-    from collections.abc import Iterator
-
-    from kvmha.features.drill.preparation import Prepared
-    from kvmha.host import Host
 
 NOT_PASSED = 1
 """The exit code of a drill that did not end as expected; of a plan, that a gate is closed."""

@@ -5,8 +5,6 @@ A module has the rules of one subject, and judges ``cluster.facts``. ``hosts`` h
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.check import (
     backups,
     disk_caches,
@@ -41,9 +39,7 @@ from kvmha.cluster.check import (
     time_values,
 )
 from kvmha.cluster.check.rule import ERROR, NOTE, SEVERITIES, WARNING, Finding, Report, Rule, Unchecked, run_rules
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts import Facts
 
 __all__ = ["ERROR", "NOTE", "RULES", "SEVERITIES", "WARNING", "Finding", "Unchecked", "Report", "Rule", "check"]
 

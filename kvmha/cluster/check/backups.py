@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import NODES, WARNING, Problem, Rule, nodes_with
+from kvmha.cluster.facts import Facts
+from kvmha.policy.node_facts import SecretFile
 from kvmha.remedy import advise_step
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.policy.node_facts import SecretFile
 
 AREA = "backup"
 

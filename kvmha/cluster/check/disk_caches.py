@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.disk_elements import LOSES_WRITES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 
 def _check_unsafe_cache(facts: Facts) -> Iterator[RuleResult]:

@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import SETUP
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy.formats import format_list
 from kvmha.policy.peer_data import is_same_node
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.drbd import drbd_conf
+from kvmha.tools.drbd.drbd_conf import DrbdResource
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.tools.drbd.drbd_conf import DrbdResource
 
 AREA = "drbd"
 

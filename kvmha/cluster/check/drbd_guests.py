@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.cluster.description import primary_role
+from kvmha.cluster.facts import Facts
 from kvmha.remedy import advise
 from kvmha.tools.libvirt import hook
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT
-from kvmha.tools.pacemaker.cib import Expression, is_true
+from kvmha.tools.pacemaker.cib import Cib, Expression, is_true
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.tools.pacemaker.cib import Cib
 
 AREA = "drbd"
 

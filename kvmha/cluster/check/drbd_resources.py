@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.drbd_configuration import (
@@ -14,22 +15,19 @@ from kvmha.cluster.check.drbd_configuration import (
 from kvmha.cluster.check.remedies import APPLY, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.cluster.description import primary_role
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy import timing
 from kvmha.policy.formats import format_exact_seconds
 from kvmha.remedy import advise, advise_step
+from kvmha.tools.drbd.drbd_conf import DrbdResource
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT
-from kvmha.tools.pacemaker.cib import is_true
+from kvmha.tools.pacemaker.cib import Resource, is_true
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.tools.drbd.drbd_conf import DrbdResource
-    from kvmha.tools.pacemaker.cib import Resource
 
 AREA = "drbd"
 

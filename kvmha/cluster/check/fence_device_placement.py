@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import Outlet, list_levels, list_outlets
+from kvmha.cluster.facts.records import FenceDevice
 from kvmha.policy.fencing_levels import MAINS_LOST, SWITCHES, UNKNOWN, kind_of, predict_course
 from kvmha.policy.formats import format_list
 from kvmha.policy.network_links import normalize_address
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import FenceDevice
 
 AREA = "fencing"
 

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
-from kvmha.cluster.facts.fence_levels import get_configured, list_levels, list_outlets
-from kvmha.policy.fencing_levels import ISOLATES, MAINS, WATCHDOG, dependency_of, is_target
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.fence_levels import Outlet, get_configured, list_levels, list_outlets
+from kvmha.policy.fencing_levels import ISOLATES, MAINS, WATCHDOG, Level, dependency_of, is_target
 from kvmha.policy.formats import format_count
 from kvmha.policy.power_agents import STRIP_AGENTS
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.fence_levels import Outlet
-    from kvmha.policy.fencing_levels import Level
 
 AREA = "fencing"
 

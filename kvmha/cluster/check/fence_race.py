@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import get_configured, list_levels
+from kvmha.cluster.facts.records import FenceDevice
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.fencing_levels import predict_course
 from kvmha.policy.formats import format_count, format_exact_seconds
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import FenceDevice
 
 AREA = "fencing"
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY, set_operation, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.fence_times import fence_action, fence_timeout, find_needed_time
+from kvmha.cluster.facts.records import FenceDevice
 from kvmha.policy import fencing_levels
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_exact_seconds, format_list
@@ -16,11 +19,7 @@ from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import is_fencing_concurrent, version_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import FenceDevice
 
 AREA = "fencing"
 

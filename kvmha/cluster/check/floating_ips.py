@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY
 from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.ties import START
 from kvmha.policy.network_links import normalize_address
@@ -13,10 +15,7 @@ from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import parse_interval_ms
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 AREA = "addresses"
 

@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
-from kvmha.cluster.facts.guest_stacks import GuestStacks
-from kvmha.cluster.facts.ties import INVERSE, PROMOTE, START, invert
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.guest_stacks import GuestStacks, Need
+from kvmha.cluster.facts.ties import INVERSE, PROMOTE, START, Ties, invert
 from kvmha.record import Record
 from kvmha.remedy import advise_step
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.guest_stacks import Need
-    from kvmha.cluster.facts.ties import Ties
 
 
 class MissingTie(Record):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import set_meta
@@ -19,8 +20,9 @@ from kvmha.cluster.check.rule import (
     find_unknown_nodes,
     nodes_with,
 )
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
-from kvmha.cluster.facts.records import KEPT
+from kvmha.cluster.facts.records import KEPT, GuestFacts
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.disk_places import OTHER_DISK
@@ -29,11 +31,7 @@ from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
 
 AREA = "guests"
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import ONLY_NEW
@@ -18,13 +19,11 @@ from kvmha.cluster.check.rule import (
     nodes_with,
     required_ring,
 )
+from kvmha.cluster.facts import Facts
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 AREA = "membership"
 

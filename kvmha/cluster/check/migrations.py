@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.operations import find_short_timeout
 from kvmha.cluster.check.remedies import APPLY, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule, required_ring
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import timing
 from kvmha.policy.migration_convergence import SCHEDULES, MigrationLimits
 from kvmha.policy.migration_prediction import NONE, predict_migration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
 
 AREA = "guests"
 

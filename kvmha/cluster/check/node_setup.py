@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import SETUP
 from kvmha.cluster.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.package_names import APT, REINSTALL
 from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 AREA = "hosts"
 

@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.guests import find_unknown_sizes
 from kvmha.cluster.check.remedies import APPLY, set_operation, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import timing
 from kvmha.remedy import advise
-from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms, parse_timeout_ms
+from kvmha.tools.pacemaker.cib import Operation, is_true, parse_interval_ms, parse_timeout_ms
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
-    from kvmha.tools.pacemaker.cib import Operation
 
 AREA = "guests"
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, Unknown
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.servers import list_configured_servers
 from kvmha.policy.network_links import normalize_address
@@ -16,14 +18,11 @@ from kvmha.policy.node_facts import (
     STORAGE_SERVER,
     TIME_SERVER,
     UPS_SERVER,
+    Server,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.policy.node_facts import Server
 
 AREA = "cold start"
 

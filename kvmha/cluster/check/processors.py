@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import functools
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, find_unknown_nodes
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.cluster_processor import (
     choose_cpu,
@@ -16,16 +18,12 @@ from kvmha.policy.cluster_processor import (
     find_differences,
     find_start_obstacles,
 )
-from kvmha.policy.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu
+from kvmha.policy.node_facts import GuestDefinition
+from kvmha.policy.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu, NodeProcessor
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.policy.node_facts import GuestDefinition
-    from kvmha.policy.processors import NodeProcessor
 
 
 def _list_processors(facts: Facts, kind: str) -> dict[str, NodeProcessor]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY, set_meta, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.facts import Facts
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.formats import format_exact_seconds
@@ -13,10 +15,7 @@ from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 AREA = "properties"
 

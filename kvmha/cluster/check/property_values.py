@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import difflib
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import set_property
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
 from kvmha.cluster.check.time_values import PROPERTIES as TIMES
+from kvmha.cluster.facts import Facts
 from kvmha.policy.formats import format_list
 from kvmha.tools.pacemaker.cib import is_true
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 AREA = "properties"
 

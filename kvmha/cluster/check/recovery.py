@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import CIB, RING, WARNING, Problem, Rule
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.policy import fencing_levels, timing
+from kvmha.policy.cluster_snapshot import NodeFenceDevice
 from kvmha.policy.power_agents import SBD_AGENTS
 from kvmha.policy.timing import TimeRange
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.policy.cluster_snapshot import NodeFenceDevice
 
 AREA = "recovery"
 

@@ -7,16 +7,12 @@ What needs a value that only people know, a stopped cluster, or one certain node
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.cluster.facts import Facts
 from kvmha.remedy import advise
+from kvmha.tools.pacemaker.cib import Operation, Resource
 from kvmha.tools.pacemaker.cib.properties import RENAMED
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.tools.pacemaker.cib import Operation, Resource
 
 APPLY = (
     "run "

@@ -7,22 +7,18 @@ Unknown.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Iterable, Iterator
+from typing import Final, Union
 
 from kvmha.cluster.facts.records import DESCRIPTION, Facts
+from kvmha.cluster.facts.ring import Ring
+from kvmha.policy.failover import Severity
+from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.timing import Recovery
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import Remedy, advise, remedies_of
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-    from typing import Union
-
-    from kvmha.cluster.facts.ring import Ring
-    from kvmha.policy.failover import Severity
-    from kvmha.policy.node_facts import NodeFacts
-    from kvmha.policy.timing import Recovery
-
-    RuleResult = Union["Problem", "Unknown"]
+RuleResult = Union["Problem", "Unknown"]
 
 ERROR: Final = "error"
 WARNING: Final = "warning"

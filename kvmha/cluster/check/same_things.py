@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, Problem, Rule, nodes_with
-from kvmha.cluster.facts import written_disks
+from kvmha.cluster.facts import Facts, written_disks
+from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import cut_networks, disk_places
 from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
 
 
 def _check_local_disk(facts: Facts) -> Iterator[RuleResult]:

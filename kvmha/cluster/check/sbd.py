@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import SETUP, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_times import fence_timeout
 from kvmha.cluster.facts.from_files import sbd_facts
+from kvmha.cluster.facts.records import Sbd
 from kvmha.policy import timing
 from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.policy.formats import format_exact_seconds
@@ -17,11 +20,7 @@ from kvmha.tools.fencing.sbd import node_name
 from kvmha.tools.pacemaker.cib.properties import version_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import Sbd
 
 AREA = "sbd"
 

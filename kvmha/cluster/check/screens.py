@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
@@ -13,10 +15,7 @@ from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 
 def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:

@@ -5,24 +5,23 @@ from __future__ import annotations
 import functools
 import itertools
 import math
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.drbd_configuration import PING_TIMEOUT_DS, TIMEOUT_DS, net_number
 from kvmha.cluster.check.rule import CIB, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, required_ring
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.quorum_settings import quorum_settings
 from kvmha.policy import server_rooms
 from kvmha.policy.fencing_levels import ROOM_LOST, predict_course
 from kvmha.policy.network_links import normalize_address
+from kvmha.policy.quorum import PartVerdict
 from kvmha.remedy import advise_step
+from kvmha.tools.drbd.drbd_conf import DrbdResource
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.policy.quorum import PartVerdict
-    from kvmha.tools.drbd.drbd_conf import DrbdResource
 
 AREA = "server rooms"
 

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import set_operation, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
+from kvmha.cluster.facts import Facts
 from kvmha.policy import timing
 from kvmha.tools.pacemaker.cib import operation_timeout_ms, parse_interval_ms, parse_timeout_ms
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 AREA = "properties"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.policy import backup_plan, units
@@ -9,8 +10,6 @@ from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
 from kvmha.record import plain
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from kvmha.cluster.description.fields import Backup, ClusterDescription, Guest, GuestBackup
 
 PERIODS = ("hourly", "daily", "weekly", "monthly", "yearly")

@@ -9,30 +9,26 @@ from __future__ import annotations
 import errno
 import functools
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, TypeVar
 
 import yaml
 
 from kvmha.cluster.description import guest_sizes, misleading_values, pool_resources, validation
 from kvmha.cluster.description.fields import CLUSTER, ClusterDescription
+from kvmha.cluster.description.guest_sizes import FindDefinition
 from kvmha.cluster.description.resource_ids import fence_device_id
 from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
 from kvmha.cluster.description.yaml_reader import MOST_VALUES, Mistake, Reader, TooManyValues, build_record
 from kvmha.errors import UserError
+from kvmha.host import Host
+from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.pacemaker.cib import escaping, pool_disks
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from typing import Any, TypeVar
-
-    from kvmha.cluster.description.guest_sizes import FindDefinition
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-
-    FindDisks = Callable[[str], Iterable[PoolDisk]]
-    T = TypeVar("T")
+FindDisks = Callable[[str], Iterable[PoolDisk]]
+T = TypeVar("T")
 
 REPLACEMENT_CHARACTER = "\ufffd"
 """What replaces bytes that are not UTF-8, such as text in an old Windows encoding."""

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from types import ModuleType
 
+from kvmha.record import Record
 from kvmha.tools.pacemaker.cib.records import Alert, Colocation, FencingLevel, Location, Node, Order, Resource, Ticket
-
-if TYPE_CHECKING:
-    from types import ModuleType
-
-    from kvmha.record import Record
 
 
 def creation_argvs(record: Record, tool: ModuleType, *parent: Resource | None) -> list[tuple[str, ...]] | None:

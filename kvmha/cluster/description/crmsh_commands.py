@@ -5,15 +5,11 @@ Each function returns commands as argument lists, or None if this module has non
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.tools.pacemaker.cib.editor import OPERATION_ATTRIBUTES
+from kvmha.tools.pacemaker.cib.records import Alert, Colocation, FencingLevel, Location, Order, Resource, Ticket
 from kvmha.tools.pacemaker.crmsh import PROGRAM
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.tools.pacemaker.cib.records import Alert, Colocation, FencingLevel, Location, Order, Resource, Ticket
 
 Argv = tuple[str, ...]
 CONFIGURE = (PROGRAM, "configure")

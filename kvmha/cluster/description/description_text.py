@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import Any
 
 import yaml
 
@@ -12,10 +13,6 @@ from kvmha.cluster.description import yaml_editor
 from kvmha.cluster.description.fields import CLUSTER
 from kvmha.cluster.description.yaml_reader import Reader
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_secret
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
 
 COMMENTED_WORD = re.compile(r"\w+://(?=\S*@)|([\w-]+)[\"']?[ \t]*([:=]?)[ \t]*")
 """The beginning of a URL with a login, or a word that may name a secret."""

@@ -6,25 +6,20 @@ import contextlib
 import functools
 import os
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
 
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import CommandError, CommandFailed, CommandTimeout
+from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
 from kvmha.policy import migration_devices
 from kvmha.tools.domain import devices, parse_identity, parse_tree
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.pacemaker import guest_definitions
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-
-    FindDefinition = Callable[[Mapping[str, Any]], "str | None"]
-    """Returns the XML of a guest, by its fields; None if there is none. Raises UserError if it cannot be read."""
+FindDefinition = Callable[[Mapping[str, Any]], "str | None"]
+"""Returns the XML of a guest, by its fields; None if there is none. Raises UserError if it cannot be read."""
 
 QUERY_TIMEOUT_S = 30.0
 

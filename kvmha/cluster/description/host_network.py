@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.cluster.description import parsers
+from kvmha.cluster.description.fields import ClusterDescription, Node
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.pools import list_ports
 from kvmha.policy.shutdown import split_ups
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.cluster.description.fields import ClusterDescription, Node
-
-    Ports = list[tuple[str, str]]
+Ports = list[tuple[str, str]]
 
 COROSYNC_PORT = 5405
 """knet's link 0; every further link has the next one (corosync.conf(5), mcastport)."""

@@ -5,15 +5,10 @@ Each is read as Pacemaker means it: with templates and defaults, and a score in 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.description.configuration.settings import APART
 from kvmha.record import Record
-from kvmha.tools.pacemaker.cib import guest_order, is_true
+from kvmha.tools.pacemaker.cib import Cib, Resource, guest_order, is_true
 from kvmha.tools.pacemaker.cib.configuration_items import is_same_value
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.cib import Cib, Resource
 
 
 class LiveFields(Record):

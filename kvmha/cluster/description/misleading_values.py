@@ -5,13 +5,10 @@ Earlier releases took them, so only a text that is yet to be applied is refused 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    Errors = Iterator[tuple[str, str]]
+Errors = Iterator[tuple[str, str]]
 
 
 def find_errors(values: dict[str, Any]) -> Errors:

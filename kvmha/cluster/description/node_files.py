@@ -6,18 +6,14 @@ node.sh is generated from this table.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
 from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
+from kvmha.cluster.description.fields import ClusterDescription, DrbdResource
 from kvmha.cluster.description.host_network import is_ups_server
 from kvmha.record import Record
 from kvmha.tools import nut
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    from kvmha.cluster.description.fields import ClusterDescription, DrbdResource
 
 SYSTEMD = "/etc/systemd"
 RELOAD_UNITS = ("systemctl", "daemon-reload")

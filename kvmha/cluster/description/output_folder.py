@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import hashlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from kvmha.host import Host
 
 MANIFEST = "SHA256SUMS"
 """Names and digests of the rendered files, as sha256sum writes them; a later rendering may replace only these."""

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.policy import backup_plan, normalize, time_window, units
 from kvmha.tools.network import service_probe
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 
 def _compile(pattern: str) -> re.Pattern[str]:

@@ -5,24 +5,20 @@ Each function returns commands as argument lists, or None if pcs has none.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
+from kvmha.tools.pacemaker.cib.records import (
+    Alert,
+    Colocation,
+    FencingLevel,
+    Location,
+    Order,
+    Resource,
+    ResourceSet,
+    Ticket,
+)
 from kvmha.tools.pacemaker.pcs import PROGRAM, Argv, totem_argv
 from kvmha.tools.pacemaker.times import parse_interval_ms
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.tools.pacemaker.cib.records import (
-        Alert,
-        Colocation,
-        FencingLevel,
-        Location,
-        Order,
-        Resource,
-        ResourceSet,
-        Ticket,
-    )
 
 
 def corosync(values: Mapping[str, str | None]) -> list[Argv] | None:

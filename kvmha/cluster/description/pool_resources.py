@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any
 
-from kvmha.cluster.description.fields import DrbdResource
-from kvmha.policy.pools import MADE, READY
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-    from typing import Any
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.policy.pools import PoolDisk
+from kvmha.cluster.description.fields import ClusterDescription, DrbdResource
+from kvmha.policy.pools import MADE, READY, PoolDisk
 
 
 def data_volume(disk: PoolDisk) -> str:

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
 from kvmha.policy.formats import format_list
 from kvmha.policy.pools import list_ports
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
 
 FIELDS_BY_KIND = {"drbd": ("ports", "nodes", "diskless", "device", "devices"), "folder": (), "rbd": ("user",)}
 """The fields that only one kind of pool has; the first of them is required."""

@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.description.resource_ids import drbd_clone_id
 from kvmha.errors import UserError
 from kvmha.remedy import about
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-from kvmha.tools.pacemaker.cib import is_true
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.cib import Cib, Resource
-
+from kvmha.tools.pacemaker.cib import Cib, Resource, is_true
 
 PARAMETER = "drbd_resources"
 """The parameter of a guest that names the disks which it holds."""

@@ -5,16 +5,13 @@ from __future__ import annotations
 import re
 import shlex
 import textwrap
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from typing import Any
 
 import markupsafe
 
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import Expression
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Any
 
 WIDTH = 116
 CRM_WORD = re.compile(r"[A-Za-z0-9@%+=:,./_^~-]+")

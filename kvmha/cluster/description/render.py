@@ -10,15 +10,16 @@ import functools
 import os
 import re
 from collections import Counter
-from typing import TYPE_CHECKING
 
 import jinja2
 
 from kvmha import data_files
 from kvmha.cluster.description import configuration, crmsh_commands, node_files, pcs_commands, quoting
 from kvmha.cluster.description.cluster_yaml import template_folder
+from kvmha.cluster.description.configuration.parts import Configuration
 from kvmha.cluster.description.configuration.settings import msgwait_s
 from kvmha.cluster.description.creation_commands import creation_argvs
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.host_network import (
     EXPORTER_PORT,
     certificate_names,
@@ -31,14 +32,9 @@ from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import is_secret
 from kvmha.policy.timing import HOLD_MS
+from kvmha.record import Record
 from kvmha.tools.pacemaker import first_cib
-from kvmha.tools.pacemaker.cib import Resource
-
-if TYPE_CHECKING:
-    from kvmha.cluster.description.configuration.parts import Configuration
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.record import Record
-    from kvmha.tools.pacemaker.cib import Order
+from kvmha.tools.pacemaker.cib import Order, Resource
 
 FLAVOURS = {
     "pcs": ("pcs.sh", "cib.sh"),

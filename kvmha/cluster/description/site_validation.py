@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
 from kvmha.cluster.description import parsers
 from kvmha.policy.secret_names import hide_addresses
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    Errors = Iterator[tuple[str, str]]
+Errors = Iterator[tuple[str, str]]
 
 OF_STANDBY = ("guests", "pool", "folder", "networks", "services", "unencrypted")
 

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import yaml
 
 from kvmha.cluster.description import cluster_yaml, parsers, site_validation
-from kvmha.cluster.description.fields import CLUSTER
+from kvmha.cluster.description.fields import CLUSTER, Backup
 from kvmha.cluster.description.fields.site import CLUSTER_NAME
 from kvmha.cluster.description.yaml_reader import Field, Mistake, Reader, build_record
+from kvmha.host import Host
+from kvmha.policy.site import SiteSettings
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    import yaml
-
-    from kvmha.cluster.description.fields import Backup
-    from kvmha.host import Host
-    from kvmha.policy.site import SiteSettings
 
 PATH = "/etc/kvmha/site.yaml"
 

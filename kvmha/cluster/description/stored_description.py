@@ -8,22 +8,17 @@ from __future__ import annotations
 import base64
 import json
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from kvmha.cluster.description import cluster_yaml, description_text
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.record import plain
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from typing import Any
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, own_properties
 
 PROPERTY = "kvmha-description"
 """The property, and the id of its block."""

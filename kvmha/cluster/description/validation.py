@@ -6,7 +6,8 @@ The values are those of the reader, as dicts: a field that is not valid by itsel
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
+from typing import Any
 
 from kvmha.cluster.description import pool_validation, site_validation
 from kvmha.cluster.description.fields import power
@@ -21,12 +22,8 @@ from kvmha.policy.formats import format_count, format_list
 from kvmha.policy.network_links import normalize_address, split_zone
 from kvmha.policy.start_order import find_circle
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from typing import Any
-
-    Values = dict[str, Any]
-    Errors = Iterator[tuple[str, str]]
+Values = dict[str, Any]
+Errors = Iterator[tuple[str, str]]
 
 TEMPLATE_BY_SIZE = {2: "two-node", 3: "three-node"}
 """How many nodes a cluster may have, with the folder of cluster-templates for each."""

@@ -7,18 +7,15 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
+from typing import Any, Union
 
 import yaml
 
 from kvmha.cluster.description.yaml_reader import MERGE, NULL
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-    from typing import Any, Union
-
-    Place = Sequence[Union[str, int]]
-    """Names of fields and numbers of items, from the top of the document down."""
+Place = Sequence[Union[str, int]]
+"""Names of fields and numbers of items, from the top of the document down."""
 
 PLAIN = re.compile(r"[\w./][\w./-]*", re.ASCII)
 """Text that needs no quotes."""

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import difflib
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import Any
 
 import yaml
 
@@ -17,10 +18,6 @@ from kvmha.policy.formats import format_list
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_hidden, is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import escaping
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
 
 BOOL = "tag:yaml.org,2002:bool"
 NULL = "tag:yaml.org,2002:null"

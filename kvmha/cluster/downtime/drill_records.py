@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Mapping
+from typing import Final, Literal
 
 from kvmha.policy.failover_timeline import Moment
 from kvmha.record import MESSAGE_AS_SAID, Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 BEGINS = "begins"
 """The last word of a drill's first line in the journal. Nodes of other versions write it too: it never changes."""

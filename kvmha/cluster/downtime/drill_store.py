@@ -7,21 +7,17 @@ record without a runner tells what to revert.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Mapping
+from typing import Any, Final, Literal
 
 from kvmha import dates, system_log
 from kvmha.cluster.downtime.drill_records import DrillOrder, Outcome
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.record import plain
 from kvmha.remedy import about, advise
 from kvmha.stored_json import WrongJson, from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
-    from kvmha.host import Host
 
 FOLDER = "/var/lib/kvmha/drills"
 

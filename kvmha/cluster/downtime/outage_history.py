@@ -8,24 +8,19 @@ time that one failure takes; a drill's outage is left to its report, which knows
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import NODE_LOSS_DRILLS
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import action_times
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.recovery_objectives import MeasuredRecovery
 from kvmha.record import Record, plain
 from kvmha.stored_json import WrongJson, from_plain
 from kvmha.tools.systemd import cluster_log
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.tools.systemd.cluster_log import ClusterEvent
+from kvmha.tools.systemd.cluster_log import ClusterEvent
 
 STORE = "/var/lib/kvmha/outages.json"
 """The real failures that this node has taken guests over in: the journal forgets them some day."""

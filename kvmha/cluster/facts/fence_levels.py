@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Mapping
 
 from kvmha.cluster.facts import fence_times
+from kvmha.cluster.facts.fence_times import QueryTime
+from kvmha.cluster.facts.records import Facts, FenceDevice
 from kvmha.policy import fencing_levels
 from kvmha.policy.cluster_snapshot import NodeFenceDevice
+from kvmha.policy.fencing_levels import Level
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.power_agents import BMC_AGENTS
 from kvmha.record import Record
 from kvmha.tools.fencing import fence_agent
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from kvmha.cluster.facts.fence_times import QueryTime
-    from kvmha.cluster.facts.records import Facts, FenceDevice
-    from kvmha.policy.fencing_levels import Level
 
 UNIT_OPTIONS = ("ipport", "udpport", "switch", "systems_uri", "systems-uri", "target")
 """Options that tell several strips or controllers at one address apart."""

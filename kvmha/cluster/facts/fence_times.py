@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.cluster.facts.records import Facts, FenceDevice
 from kvmha.policy import fencing_levels, level_tests, timing
-from kvmha.policy.fencing_proof import FencePath, parse_node_trials
+from kvmha.policy.fencing_proof import FencePath, FenceTrial, parse_node_trials
 from kvmha.policy.median import median
 from kvmha.policy.power_agents import SBD_AGENTS
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts.records import Facts, FenceDevice
-    from kvmha.policy.fencing_proof import FenceTrial
 
 PROMPT_LOOKS = 5
 """Looks at the power of a machine that obeys within seconds: one before it is switched, and a few after."""

@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import FenceDevice
+from kvmha.cluster.facts.ring import Ring
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.tools.fencing.fence_agent import parse_host_map
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import FenceDevice
-    from kvmha.cluster.facts.ring import Ring
 
 HEAD = f"""\
 # A draft from the running cluster. Enter the passwords in place of {HIDDEN}, and look at kvmha cluster diff.

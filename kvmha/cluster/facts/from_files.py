@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.cluster.facts.guest_conflicts import find_conflicts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
@@ -18,23 +18,26 @@ from kvmha.cluster.facts.records import (
 from kvmha.cluster.facts.ring import Device, Quorum, Ring, RingNode
 from kvmha.cluster.facts.written_disks import with_other_disks
 from kvmha.policy import cut_networks, firmware_copies, start_files, timing
+from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.network_links import normalize_address
+from kvmha.policy.node_facts import NodeFacts
 from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.corosync.corosync_conf import Section
 from kvmha.tools.drbd import drbd_conf
+from kvmha.tools.drbd.drbd_conf import DrbdResource
 from kvmha.tools.pacemaker import booth_conf, cluster_mounts
 from kvmha.tools.pacemaker import cib as cib_reader
-from kvmha.tools.pacemaker.cib import disk_records, is_true, node_status, own_properties, parse_timeout_ms
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.policy.guest_needs import GuestNeeds
-    from kvmha.policy.node_facts import NodeFacts
-    from kvmha.tools.corosync.corosync_conf import Section
-    from kvmha.tools.drbd.drbd_conf import DrbdResource
-    from kvmha.tools.pacemaker.booth_conf import BoothConf
-    from kvmha.tools.pacemaker.cib import Element, Resource
-    from kvmha.tools.pacemaker.cib.node_status import FailedOperation
+from kvmha.tools.pacemaker.booth_conf import BoothConf
+from kvmha.tools.pacemaker.cib import (
+    Element,
+    Resource,
+    disk_records,
+    is_true,
+    node_status,
+    own_properties,
+    parse_timeout_ms,
+)
+from kvmha.tools.pacemaker.cib.node_status import FailedOperation
 
 
 def ring_facts(section: Section) -> Ring:

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
 from kvmha.policy import guest_claims
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.guest_claims import Conflict
 
 if TYPE_CHECKING:
     from kvmha.cluster.facts.records import Facts
-    from kvmha.policy.guest_claims import Conflict
 
 
 def find_conflicts(facts: Facts) -> tuple[Conflict, ...]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS, definition_path
@@ -15,13 +16,10 @@ from kvmha.cluster.facts.ties import PROMOTE, START
 from kvmha.policy.guest_claims import ADDRESS, ON_NODE
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cluster_mounts
-from kvmha.tools.pacemaker.cib import is_true
+from kvmha.tools.pacemaker.cib import Resource, is_true
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
     from kvmha.cluster.facts.records import Facts
-    from kvmha.tools.pacemaker.cib import Resource
 
 MOUNT = "file system"
 VOLUMES = "volume group"

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.cluster.facts.ring import Ring, RingNode
 from kvmha.policy import quorum
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.cluster.facts.ring import Ring, RingNode
 
 
 def quorum_settings(ring: Ring, names: Mapping[str, str] | None = None) -> quorum.QuorumSettings:

@@ -3,34 +3,39 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from kvmha.cluster.facts.ties import Ties
 from kvmha.policy import fencing_levels, timing
 from kvmha.policy.cluster_snapshot import add_scores, parse_score
+from kvmha.policy.cut_networks import CutNetworks
 from kvmha.policy.disk_places import ClusterMounts, DiskRecord
 from kvmha.policy.firmware_copies import FirmwareRecord
+from kvmha.policy.guest_claims import Conflict
+from kvmha.policy.guest_needs import GuestNeeds
+from kvmha.policy.node_facts import GuestDefinition, NodeFacts, Server
 from kvmha.policy.server_rooms import ServerRooms, parse_rooms
 from kvmha.record import Record
+from kvmha.tools.drbd.drbd_conf import DrbdResource
 from kvmha.tools.fencing import fence_agent
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
-from kvmha.tools.pacemaker.cib import is_true, operation_timeout_ms, parse_interval_ms, parse_timeout_ms, properties
+from kvmha.tools.pacemaker.booth_conf import BoothConf
+from kvmha.tools.pacemaker.cib import (
+    Cib,
+    Resource,
+    is_true,
+    operation_timeout_ms,
+    parse_interval_ms,
+    parse_timeout_ms,
+    properties,
+)
+from kvmha.tools.pacemaker.cib.node_status import FailedOperation
 from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from typing import Any
-
     from kvmha.cluster.facts.ring import Ring
-    from kvmha.policy.cut_networks import CutNetworks
-    from kvmha.policy.guest_claims import Conflict
-    from kvmha.policy.guest_needs import GuestNeeds
-    from kvmha.policy.node_facts import GuestDefinition, NodeFacts, Server
-    from kvmha.tools.drbd.drbd_conf import DrbdResource
-    from kvmha.tools.pacemaker.booth_conf import BoothConf
-    from kvmha.tools.pacemaker.cib import Cib, Resource
-    from kvmha.tools.pacemaker.cib.node_status import FailedOperation
 
 GUEST_AGENTS = (GUEST_AGENT, "ocf:heartbeat:VirtualDomain")
 ADDRESS_AGENTS = (ADDRESS_AGENT, "ocf:heartbeat:IPaddr2")

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.policy import timing
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.policy import timing
-    from kvmha.tools.corosync.corosync_conf import Section
+from kvmha.tools.corosync.corosync_conf import Section
 
 
 class RingNode(Record):

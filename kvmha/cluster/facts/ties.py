@@ -5,19 +5,14 @@ Clones, sets, tags and templates are resolved as Pacemaker's scheduler does; a c
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import product
-from typing import TYPE_CHECKING
 
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
-from kvmha.tools.pacemaker.cib import is_true
+from kvmha.tools.pacemaker.cib import Cib, Colocation, Order, Resource, is_true
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.tools.pacemaker.cib import Cib, Colocation, Order, Resource
-
-    Action = tuple[str, str]
-    """A resource and what it does; in a colocation, the action that gives it its role."""
+Action = tuple[str, str]
+"""A resource and what it does; in a colocation, the action that gives it its role."""
 
 START = "start"
 PROMOTE = "promote"

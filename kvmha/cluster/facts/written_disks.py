@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.policy import disk_places
+from kvmha.policy.disk_places import DiskRecord
+from kvmha.tools.pacemaker.cib import Resource
 
 if TYPE_CHECKING:
     from kvmha.cluster.facts.records import Facts
-    from kvmha.policy.disk_places import DiskRecord
-    from kvmha.tools.pacemaker.cib import Resource
 
 
 def find_key(facts: Facts, guest: Resource) -> str:

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
+from kvmha.cluster.downtime.drill_records import Recovery
 from kvmha.policy import failover_timeline as timeline
+from kvmha.policy.failover_timeline import Moment
 from kvmha.policy.formats import format_exact_seconds, format_seconds
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.cluster.downtime.drill_records import Recovery
-    from kvmha.policy.failover_timeline import Moment
 
 COLOURS = {
     timeline.FAULT: "#c0392b",

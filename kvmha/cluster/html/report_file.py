@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.errors import cannot_write
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 
 def write_report(host: Host, path: str, text: str, *, mode: int = 0o644) -> None:

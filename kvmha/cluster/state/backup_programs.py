@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import functools
 import importlib.util
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandMissing
+from kvmha.host import CommandMissing, Host
 from kvmha.package_names import advise_install
 from kvmha.tools import restic
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_nbd
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 PROGRAMS = {restic.PROGRAM: "restic", qemu_nbd.PROGRAM: "qemu-utils"}
 """With their packages in Debian."""

@@ -5,20 +5,22 @@ from __future__ import annotations
 import contextlib
 import functools
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from kvmha.cluster.description import cluster_yaml
-from kvmha.cluster.facts import LIVE, add_description, facts_from_description, facts_from_files
+from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.cluster.facts import LIVE, Facts, add_description, facts_from_description, facts_from_files
 from kvmha.cluster.facts.from_files import drbd_facts
 from kvmha.cluster.facts.records import definition_path
 from kvmha.cluster.state import constraint_trial, node_facts, own_facts
 from kvmha.cluster.state.cluster_source import read_applied_description, read_text_file
 from kvmha.cluster.state.node_query import PEER_TIMEOUT_S, query_node, read_facts_file
 from kvmha.errors import UserError, cannot_read, no_such
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
+from kvmha.policy.node_facts import NodeFacts
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools import nut
@@ -26,14 +28,6 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import cluster_report
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.policy.node_facts import NodeFacts
 
 MEASURE_TIMEOUT_S = 600.0
 """Seconds for a node that measures the speed of its file systems, one after the other."""

@@ -7,10 +7,11 @@ read as the live one is. corosync.conf and a description add what a CIB does not
 from __future__ import annotations
 
 import functools
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role
-from kvmha.cluster.facts import add_description, facts_from_files
+from kvmha.cluster.facts import Facts, add_description, facts_from_files
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.from_files import ring_facts
 from kvmha.cluster.facts.quorum_settings import quorum_settings
@@ -29,6 +30,7 @@ from kvmha.cluster.state.resources import (
     integer_values,
     replica_scores,
 )
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.policy import cluster_snapshot, server_rooms
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
@@ -38,19 +40,14 @@ from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
+from kvmha.tools.pacemaker.cib import Cib, Element, is_true, node_status
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-from kvmha.tools.pacemaker.cib import is_true, node_status
+from kvmha.tools.pacemaker.cib.node_status import OperationResult
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
     from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Element
-    from kvmha.tools.pacemaker.cib.node_status import OperationResult
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
 def gather_snapshot(

@@ -5,26 +5,31 @@ from __future__ import annotations
 import contextlib
 import functools
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from kvmha.cluster.description import backup_settings, pool_resources, stored_description
 from kvmha.cluster.description import cluster_yaml as description
+from kvmha.cluster.description.fields import ClusterDescription, Pool
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import start_times
 from kvmha.cluster.state.cluster import FactsCache, gather_definitions, gather_snapshot, read_facts
 from kvmha.cluster.state.update_record import find_updated_node
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import backup_records, fencing_proof
 from kvmha.policy.backup_plan import ClusterBackups
-from kvmha.policy.site import describe_pulled
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.node_facts import GuestDefinition, NodeFacts
+from kvmha.policy.site import SiteSettings, describe_pulled
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import (
+    Element,
     kept_stopped,
     own_properties,
     pool_disks,
@@ -32,19 +37,8 @@ from kvmha.tools.pacemaker.cib import (
     stopped_backups,
     target_role,
 )
+from kvmha.tools.pacemaker.cib.node_status import OperationResult
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.cluster.description.fields import ClusterDescription, Pool
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.node_facts import GuestDefinition, NodeFacts
-    from kvmha.policy.site import SiteSettings
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
 LIVE = "the running cluster"
 

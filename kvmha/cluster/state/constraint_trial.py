@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
-from kvmha.host import CommandError
+from kvmha.cluster.facts import Facts
+from kvmha.host import CommandError, Host
 from kvmha.policy.program_version import parse_version
 from kvmha.tools.pacemaker import cib as cib_tools
 from kvmha.tools.pacemaker import crm_simulate
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
 
 
 def with_scheduler(host: Host, facts: Facts, cib: str | None) -> Facts:

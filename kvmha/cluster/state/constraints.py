@@ -7,21 +7,15 @@ left out and reported, unless it is one of kvmha's own.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.facts.ties import resolve_names, split_colocation
 from kvmha.cluster.state.own_constraints import DATED_PREFIXES
-from kvmha.policy.cluster_snapshot import ColocationScore, LocationScore, parse_score
-from kvmha.tools.pacemaker.cib import Rule
+from kvmha.policy.cluster_snapshot import ColocationScore, LocationScore, ResourceRole, parse_score
+from kvmha.tools.pacemaker.cib import Cib, Expression, Location, Rule
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.policy.cluster_snapshot import ResourceRole
-    from kvmha.tools.pacemaker.cib import Cib, Expression, Location
-
-    Attributes = Mapping[str, Mapping[str, str]]
+Attributes = Mapping[str, Mapping[str, str]]
 
 
 class ConstraintReader:

@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator
+from typing import Final
 
-from kvmha.cluster.facts.ties import PROMOTE, START
-from kvmha.tools.pacemaker.cib import is_true
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.facts.ties import Ties
-    from kvmha.tools.pacemaker.cib import Cib, Element, Resource
+from kvmha.cluster.facts.ties import PROMOTE, START, Ties
+from kvmha.tools.pacemaker.cib import Cib, Element, Resource, is_true
 
 PROMOTED: Final = "Promoted"
 

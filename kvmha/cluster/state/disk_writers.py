@@ -7,22 +7,16 @@ from __future__ import annotations
 
 import functools
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.policy import disk_places
-from kvmha.policy.guest_claims import SAME_DISK, find_conflicts
+from kvmha.policy.guest_claims import SAME_DISK, Claim, find_conflicts
+from kvmha.policy.node_facts import GuestDefinition
 from kvmha.policy.run_state import DiskWriter
 from kvmha.storage.disks import find_disks
 from kvmha.storage.exclusive_use import with_aliases
 from kvmha.tools.domain.exclusive_use import disk_claims
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.guest_claims import Claim
-    from kvmha.policy.node_facts import GuestDefinition
 
 STORAGE_S = 2.0
 

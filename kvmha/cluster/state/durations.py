@@ -6,16 +6,12 @@ All times are seconds.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_times import QueryTime, measured_query_times
 from kvmha.policy.median import median
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.tools.pacemaker.cib.node_status import OperationResult
+from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
 
 def fence_query_times(facts: Facts, ran: tuple[OperationResult, ...]) -> dict[str, QueryTime]:

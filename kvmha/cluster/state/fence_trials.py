@@ -5,33 +5,30 @@ A trial switches nothing: an agent is asked for its target's power, or whether i
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from kvmha.cluster.facts import facts_from_files, fence_levels
+from kvmha.cluster.facts import Facts, facts_from_files, fence_levels
 from kvmha.cluster.facts.fence_times import fence_timeout, options_digest
+from kvmha.cluster.facts.records import FenceDevice
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandFailed, CommandTimeout
+from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
 from kvmha.policy import fencing_levels, fencing_proof, level_proofs, level_tests
+from kvmha.policy.fencing_levels import Level
 from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
+from kvmha.policy.level_proofs import LevelProof
+from kvmha.policy.level_tests import LevelTest
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.remedy import about, advise
 from kvmha.tools.fencing import agent_errors, fence_agent
+from kvmha.tools.fencing.fence_agent import Metadata
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_attribute
 from kvmha.tools.pacemaker.cib import parse_timeout_ms
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import FenceDevice
-    from kvmha.host import Host
-    from kvmha.policy.fencing_levels import Level
     from kvmha.policy.fencing_proof import TrialState
-    from kvmha.policy.level_proofs import LevelProof
-    from kvmha.policy.level_tests import LevelTest
-    from kvmha.tools.fencing.fence_agent import Metadata
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 INTERNAL_AGENTS = ("fence_watchdog",)
 """Agents that only the fencer itself can carry out: there is nobody to ask."""

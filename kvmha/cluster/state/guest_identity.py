@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.state import node_facts
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.host import Host
+from kvmha.tools.pacemaker.cib import Cib
 
 
 def effective_params(cib: Cib, name: str) -> dict[str, str]:

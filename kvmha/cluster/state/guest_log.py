@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.state.guest_identity import read_guest_identity
 from kvmha.errors import UserError, no_such
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.systemd.cluster_log import LogLine
+from kvmha.tools.systemd.cluster_log import LogLine
 
 CLAIMS = "Setting kvmha-claims["
 """Each node logs each claim of a command as JSON; kvmha tasks tells the same in words."""

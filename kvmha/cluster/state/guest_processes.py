@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
@@ -13,14 +13,9 @@ from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.libvirt import migration_uri
 from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 ANSWER_TIMEOUT_S = 5.0
 """Seconds that another node's libvirt may take."""

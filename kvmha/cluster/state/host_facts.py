@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from typing import Any
 
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.state.cluster import params_by_definition
 from kvmha.cluster.state.host_labels import gather_mislabelled
 from kvmha.cluster.state.host_memory import gather_guest_memory, gather_huge_pages
@@ -12,7 +14,8 @@ from kvmha.cluster.state.host_storage import gather_guest_disks, mark_refused_di
 from kvmha.cluster.state.node_facts import name_other_manager, query_kept_definitions, read_drbd_conf, try_query
 from kvmha.cluster.state.replica_disks import gather_replica_disks
 from kvmha.cluster.state.write_latency import measure_write_latency
-from kvmha.policy.host_facts import HostFacts, Stall
+from kvmha.host import Host
+from kvmha.policy.host_facts import HostFacts, HugePagePool, Stall
 from kvmha.policy.node_facts import NodeFacts
 from kvmha.remedy import problem_of
 from kvmha.tools.block import block_device
@@ -20,14 +23,6 @@ from kvmha.tools.linux import capacity, pressure, process_memory, processor
 from kvmha.tools.network import network_path
 from kvmha.tools.packages import unattended_upgrades
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from typing import Any
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.policy.host_facts import HugePagePool
 
 PROCESSES_LIMIT = 20.0
 """Seconds for a look at all processes."""

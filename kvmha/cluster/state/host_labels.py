@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha import FENCE_MARKS, SPLIT_BRAIN_MARKS
+from kvmha.host import Host
 from kvmha.tools.linux import security_modules
 from kvmha.tools.linux.security_modules import CLUSTER_PROGRAM, DRBD_PROGRAM, RECORD_TYPES
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 HANDLERS = "/usr/lib/kvmha"
 

@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
+from kvmha.host import Host
 from kvmha.policy.host_facts import GuestMemory, HugePagePool
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.linux import meminfo, process_memory
 from kvmha.tools.qemu import qemu_memory
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.host import Host
 
 
 def gather_guest_memory(host: Host, pids: Mapping[str, int], numa_nodes: int) -> tuple[GuestMemory, ...]:

@@ -7,31 +7,25 @@ what is on such a file system is known by its mount alone. Only ``mark_refused_d
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from kvmha.host import CommandError, CommandTimeout
+from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS, OTHER, GuestDisk, StorageLayer, nfs_soft_wait_s
 from kvmha.storage import locks
 from kvmha.storage.disks import find_disks
 from kvmha.storage.guest_user import is_refused_to_root
 from kvmha.tools.block import block_device, multipathd
+from kvmha.tools.block.multipathd import MultipathMap
 from kvmha.tools.domain import parse_tree
-from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.disks import Disk, parse_disks
 from kvmha.tools.domain.error_policy import QEMU_DEFAULT
 from kvmha.tools.linux import mountinfo, security_modules
+from kvmha.tools.linux.mountinfo import Mount
 from kvmha.tools.qemu import qemu_process
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-
-    from kvmha.host import Host
-    from kvmha.tools.block.multipathd import MultipathMap
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.linux.mountinfo import Mount
-
-    _Maps = tuple[Mapping[str, MultipathMap], str]
-    """The maps of multipathd by the kernel's names, and why there are none if it does not answer."""
+_Maps = tuple[Mapping[str, MultipathMap], str]
+"""The maps of multipathd by the kernel's names, and why there are none if it does not answer."""
 
 DEFINITION_LIMIT = 5.0
 """Seconds for all definitions; they may be on a file system whose server is away."""

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import definition_path
 from kvmha.cluster.state.missing_needs import ObjectsView, OwnView, find_missing, list_own_needs
 from kvmha.cluster.state.secret_files import read_guest_secrets
 from kvmha.firmware.paths import parse_paths
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.policy import firmware_copies, start_files
+from kvmha.policy.node_facts import GuestDefinition
 from kvmha.storage.disks import find_disks
 from kvmha.storage.exclusive_use import read_claims
 from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks
@@ -24,13 +26,6 @@ from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import is_true, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.policy.node_facts import GuestDefinition
 
 URI = "qemu:///system"
 LIBVIRT_FOLDER = "/run/libvirt"

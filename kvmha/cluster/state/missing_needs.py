@@ -6,25 +6,20 @@ A node is looked at in one of several ways, and none of them shows everything. W
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Sequence
 
+from kvmha.host import Host
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy.vlan_bridges import find_needed
 from kvmha.storage.disks import POOL_FOLDERS, find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.disks import Disk, Image, parse_disks
-from kvmha.tools.domain.start_needs import parse_start_needs
+from kvmha.tools.domain.host_devices import UsbDevice
+from kvmha.tools.domain.start_needs import StartNeeds, parse_start_needs
+from kvmha.tools.libvirt import Libvirt
+from kvmha.tools.libvirt.start_objects import StartObjects
 from kvmha.tools.linux import stat, usb_devices
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Sequence
-
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.tools.domain.host_devices import UsbDevice
-    from kvmha.tools.domain.start_needs import StartNeeds
-    from kvmha.tools.libvirt import Libvirt
-    from kvmha.tools.libvirt.start_objects import StartObjects
 
 NOT_LISTED = ("/dev/", "/sys/", "/run/", "/var/run/", "/usr/bin/", "/usr/libexec/")
 """libvirt lists no devices and no sockets, and looks for its emulator itself. Each node's own report has these."""

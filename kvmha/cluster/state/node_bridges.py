@@ -7,20 +7,16 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 from urllib.parse import quote, unquote
 
+from kvmha.host import Host
 from kvmha.policy.host_facts import GuestBridge
 from kvmha.record import plain
 from kvmha.stored_json import from_plain
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
 from kvmha.tools.pacemaker import attrd_updater
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.host import Host
 
 ATTRIBUTE = "kvmha-bridges"
 

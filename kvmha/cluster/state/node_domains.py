@@ -10,31 +10,23 @@ from __future__ import annotations
 import functools
 import os
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Mapping
 
 from kvmha.cluster.facts.records import GUEST_AGENTS, UUID, definition_path
 from kvmha.cluster.state import disk_writers
 from kvmha.cluster.state.guest_processes import libvirt_uri, query_status
 from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER, URI
 from kvmha.cluster.state.node_facts import read_definition
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.run_state import LibvirtAnswers
+from kvmha.policy.guest import GuestIdentity, GuestState
+from kvmha.policy.node_facts import GuestDefinition
+from kvmha.policy.run_state import DiskWriter, LibvirtAnswers
 from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.libvirt import migration_uri
-from kvmha.tools.pacemaker.cib import is_true
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.guest import GuestState
-    from kvmha.policy.node_facts import GuestDefinition
-    from kvmha.policy.run_state import DiskWriter
-    from kvmha.tools.pacemaker.cib import Cib, Resource
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.cib import Cib, Resource, is_true
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 SECOND_ROUND_S = 0.3
 """Seconds between two rounds of questions: one round may show a guest both before and after its move."""

@@ -7,17 +7,19 @@ with it.
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
 
 from kvmha import package_names
 from kvmha.cluster.facts.records import KEPT
 from kvmha.cluster.state.backup_programs import find_missing_programs
 from kvmha.cluster.state.missing_files import JUDGE_LIMIT, LIBVIRT_FOLDER, URI, add_missing_files
 from kvmha.cluster.state.secret_files import read_secret_files
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Completed, Host
 from kvmha.nodes import own_name
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.node_facts import REFUSED, GuestDefinition, NodeFacts
+from kvmha.policy.processors import NodeProcessor
 from kvmha.remedy import about
 from kvmha.storage import definition_copies
 from kvmha.tools import alert_conf
@@ -38,16 +40,9 @@ from kvmha.tools.libvirt.processors import ProcessorQueries
 from kvmha.tools.linux import acpid, capacity
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import booth_conf, guest_definitions, stonith_admin
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import busctl, systemctl, timedatectl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from typing import Any
-
-    from kvmha.host import Completed, Host
-    from kvmha.policy.processors import NodeProcessor
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 TIMEOUT = 20.0
 """Seconds for one command; a busy node is slow, and a stuck one shall not hold up the rest for long."""

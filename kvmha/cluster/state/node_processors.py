@@ -8,21 +8,16 @@ from __future__ import annotations
 import contextlib
 import functools
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping, Sequence
 
 from kvmha.cluster.state.missing_files import URI
 from kvmha.cluster.state.node_report import query_reports
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.processors import NodeProcessor
 from kvmha.record import plain
 from kvmha.stored_json import from_plain
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.libvirt.processors import ProcessorQueries
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from kvmha.host import Host
 
 PATH = "/var/lib/kvmha/processors.json"
 FORMAT = 1

@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.node_facts import NodeFacts, parse_node_facts
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 PEER_TIMEOUT_S = 60.0
 """Seconds for a node to report its facts: a dozen commands there, and ssh."""

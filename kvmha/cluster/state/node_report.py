@@ -10,28 +10,21 @@ import base64
 import contextlib
 import json
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping, Sequence
 
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.from_files import guest_facts, with_node_settings
 from kvmha.cluster.facts.records import KEPT, definition_path
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import start_files
-from kvmha.policy.node_facts import NodeFacts, parse_node_facts
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.node_facts import GuestDefinition, NodeFacts, parse_node_facts
 from kvmha.policy.start_files import CLOCK_AHEAD_S, FRESH_S
 from kvmha.record import Record, plain
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
 from kvmha.tools.pacemaker import attrd_updater
-from kvmha.tools.pacemaker.cib import node_status, simulated_events
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-    from kvmha.policy.node_facts import GuestDefinition
-    from kvmha.tools.pacemaker.cib import Document, Element
+from kvmha.tools.pacemaker.cib import Document, Element, node_status, simulated_events
 
 ATTRIBUTE = "kvmha-node-facts"
 VERSION = 1

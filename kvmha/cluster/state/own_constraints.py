@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.policy.own_constraints import (
     DISK_COPY,
@@ -15,13 +15,8 @@ from kvmha.policy.own_constraints import (
     TARGET,
     OwnConstraint,
 )
-from kvmha.tools.pacemaker.cib import Expression, move_constraint, shutdown_hold, stay_constraint
+from kvmha.tools.pacemaker.cib import Cib, Expression, Rule, move_constraint, shutdown_hold, stay_constraint
 from kvmha.tools.pacemaker.crm_mon import parse_time
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.tools.pacemaker.cib import Cib, Rule
 
 DATED_PREFIXES = (move_constraint.PREFIX, move_constraint.STAY_PREFIX, shutdown_hold.PREFIX)
 """The ids of those whose rules have an end date."""

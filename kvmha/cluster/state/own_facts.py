@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import PASSED
-from kvmha.cluster.facts import add_description, facts_from_files
+from kvmha.cluster.facts import Facts, add_description, facts_from_files
 from kvmha.cluster.state import node_facts, node_processors
 from kvmha.cluster.state.cluster import params_by_definition
 from kvmha.cluster.state.cluster_source import list_secret_files, read_applied_description
@@ -15,19 +15,13 @@ from kvmha.cluster.state.host_facts import gather_host
 from kvmha.cluster.state.missing_files import publish_missing_files
 from kvmha.cluster.state.node_report import publish_report
 from kvmha.cluster.state.servers import gather_servers
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
+from kvmha.policy.node_facts import NodeFacts
 from kvmha.record import plain
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
-
-if TYPE_CHECKING:
-    from typing import Any
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.policy.node_facts import NodeFacts
 
 
 def report_node(host: Host, name: str | None, *, is_dry_run: bool = False) -> Any:

@@ -11,24 +11,19 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.errors import UserError, no_such
-from kvmha.host import CommandError, CommandTimeout
+from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.nodes import readiness
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import time_window
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.drill_gates import GATES, BackupState, DrillContext, judge_own_backups
 from kvmha.policy.formats import format_age
 from kvmha.policy.units import HOUR_S
 from kvmha.record import Record
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 CONFIGURATION_FILE = "/etc/kvmha/drill.conf"
 

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
+from kvmha.host import Host
 from kvmha.policy.host_facts import ReplicaDisk
 from kvmha.policy.peer_data import is_same_node
 from kvmha.tools.block import block_device, lvm, thin_pools
 from kvmha.tools.drbd import drbd_conf
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
 
 TIMEOUT_S = 20.0
 

@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, cast
+from collections.abc import Mapping
+from typing import Any, cast
 
 from kvmha import PROMOTION_SCORE_PREFIX
-from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS, GuestFacts
 from kvmha.cluster.state import durations
 from kvmha.cluster.state.dependencies import Dependencies, max_instances
 from kvmha.policy import cluster_snapshot
-from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.policy.cluster_snapshot import ResourceKind, ShownRole, parse_score
 from kvmha.policy.guest_claims import SAME_ON_NODE
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import is_true, kept_stopped, node_status
+from kvmha.tools.pacemaker.cib import Cib, Resource, is_true, kept_stopped, node_status
+from kvmha.tools.pacemaker.cib.node_status import OperationResult
 from kvmha.tools.pacemaker.cib.values import current_role_name
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
-    from kvmha.policy.cluster_snapshot import ResourceKind, ShownRole
-    from kvmha.tools.pacemaker.cib import Cib, Resource
-    from kvmha.tools.pacemaker.cib.node_status import OperationResult
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 SCORE_ATTRIBUTES = (f"{PROMOTION_SCORE_PREFIX}{{disk}}", "master-{resource}")
 """Under which node attribute a replica's score is: of kvmha's set by DRBD's name, else as crm_attribute --promotion."""

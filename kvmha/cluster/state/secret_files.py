@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 from xml.etree import ElementTree
 
+from kvmha.host import Host
 from kvmha.policy.node_facts import SecretFile
+from kvmha.tools.domain.disks import Secret
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.start_objects import SECRETS_FOLDER, secret_path
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.tools.domain.disks import Secret
 
 CLUSTER_KEY = "/etc/corosync/authkey"
 """The secret that only the nodes of a cluster share (corosync-keygen(8))."""

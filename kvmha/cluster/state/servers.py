@@ -5,25 +5,20 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import re
+from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.servers import list_configured_servers
 from kvmha.cluster.state.cluster import params_by_definition
 from kvmha.cluster.state.host_storage import DEFINITION_LIMIT, read_definitions
 from kvmha.cluster.state.node_facts import query_kept_definitions
-from kvmha.host import Completed
+from kvmha.host import Completed, Host
 from kvmha.policy.node_facts import NAME_SERVER, STORAGE_SERVER, TIME_SERVER, Server
 from kvmha.storage.disks import find_disks
 from kvmha.tools.block import block_device
 from kvmha.tools.linux import mountinfo, server_files
 from kvmha.tools.network import network_path
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
 
 SERVER_OF_MOUNT = re.compile(r"(?:^//|^|,)(?:[^@,/]*@)?(\[[^\]]+\]|[\w.-]+)(?=:|(?<=[\w\]])/)")
 """The hosts in ``nas:/export``, ``[fd00::7]:/export``, ``//nas/share``, ``user@nas:`` and ``mon1:6789,mon2:6789:/``."""

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.guest_identity import effective_params
-from kvmha.policy.cluster_snapshot import ADDRESS
+from kvmha.policy.cluster_snapshot import ADDRESS, ClusterSnapshot
 from kvmha.policy.network_links import normalize_address
 from kvmha.tools.network import service_clients, service_probe
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.tools.network.service_clients import ProbeTarget
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.network.service_clients import ProbeTarget
+from kvmha.tools.pacemaker.cib import Cib
 
 
 def find_addresses(cib: Cib, snapshot: ClusterSnapshot) -> dict[str, str]:

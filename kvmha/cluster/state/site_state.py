@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError, cannot_read
+from kvmha.host import Host
 from kvmha.policy import site_records
 from kvmha.policy.site import SiteState
 from kvmha.policy.site_switch import WATCH, Watch
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 PATH = "/var/lib/kvmha/site/records.json"
 

@@ -7,15 +7,11 @@ from __future__ import annotations
 
 import contextlib
 import re
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 ATTRIBUTE = "kvmha-start-times"
 PATH = "/var/lib/kvmha/start-times"

@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.cluster import build_snapshot, gather_snapshot
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import stopped_resources
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.stopped_resources import StoppedResource
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.stopped_resources import StoppedResource
 
 ROUNDS = 6
 """The most transitions that are simulated until the cluster is idle."""

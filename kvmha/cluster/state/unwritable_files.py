@@ -6,17 +6,12 @@ Each node publishes its faults in a private attribute, which needs no file.
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 from xml.etree import ElementTree
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
 
 ATTRIBUTE = "kvmha-bookkeeping-1"
 """Words of the form FAULT:PATH. Another form gets another number."""

@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import base64
 import zlib
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.policy import update_run
-from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from kvmha.policy.update_run import UpdateRun
-    from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.policy.update_run import UpdateRun
+from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
 
 PROPERTY = "kvmha-update"
 """The property, and the id of its block."""

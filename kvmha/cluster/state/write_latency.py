@@ -4,18 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
-from kvmha.host import CommandError
-from kvmha.policy.host_facts import WriteLatency
+from kvmha.host import CommandError, Host
+from kvmha.policy.host_facts import GuestDisk, WriteLatency
 from kvmha.tools.block import fio
 from kvmha.tools.linux import mountinfo
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.policy.host_facts import GuestDisk
 
 REMOVE_LIMIT = 5.0
 

@@ -6,8 +6,8 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Sequence
 from itertools import combinations
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.whatif.event_table import (
     CUT,
@@ -39,9 +39,6 @@ from kvmha.policy.formats import format_list
 from kvmha.policy.units import MIB, TIB, parse_size
 from kvmha.record import Record
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 MAX_SIZE = 10**9 * TIB
 """Bytes that no machine has."""

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.policy import failover
-from kvmha.policy.failover import ERROR, NOTE, Caution
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.failover import ERROR, NOTE, Caution, FailoverOutlook, FailureEvent
 from kvmha.policy.formats import format_duration
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.failover import FailoverOutlook, FailureEvent
 
 
 def find_cautions(snapshot: ClusterSnapshot, trouble: FailureEvent, outlook: FailoverOutlook) -> Iterator[Caution]:

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha import decision_journal
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.whatif.simulation import Simulation
+from kvmha.host import Host
 from kvmha.policy import timing
 from kvmha.policy.failover import ERROR
-from kvmha.policy.whatif_answer import STAYS
+from kvmha.policy.whatif_answer import STAYS, Answer
 from kvmha.tools.pacemaker import crm_simulate
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.cluster.state.cluster_source import ClusterFiles
-    from kvmha.host import Host
-    from kvmha.policy.whatif_answer import Answer
 
 
 def predict(host: Host, files: ClusterFiles, event_words: Sequence[str]) -> Answer:

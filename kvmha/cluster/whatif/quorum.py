@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from typing import Any
 
 from kvmha import decision_journal
 from kvmha.cluster.facts.from_files import ring_facts
 from kvmha.cluster.facts.quorum_settings import quorum_settings
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, is_quorum_device_alive, read_text_file
 from kvmha.errors import UserError, no_such
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import quorum
+from kvmha.policy.quorum import PartVerdict, QuorumSettings, SplitJudgement
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
+from kvmha.tools.corosync.corosync_quorumtool import Votes
 from kvmha.tools.pacemaker import cib, crm_mon
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.policy.quorum import PartVerdict, QuorumSettings, SplitJudgement
-    from kvmha.tools.corosync.corosync_quorumtool import Votes
 
 
 class QuorumAnswer(Record):

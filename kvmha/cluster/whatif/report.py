@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
+from kvmha.policy.action_times import PlanMoment
 from kvmha.policy.failover import ERROR
 from kvmha.policy.formats import format_seconds
 from kvmha.policy.stopped_resources import NOT_STARTED
-from kvmha.policy.whatif_answer import DOWN, HELD, STARTS, STAYS, STOPS, TWICE
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.policy.action_times import PlanMoment
-    from kvmha.policy.timing import TimeRange
-    from kvmha.policy.whatif_answer import Answer, Fate, Phase
+from kvmha.policy.timing import TimeRange
+from kvmha.policy.whatif_answer import DOWN, HELD, STARTS, STAYS, STOPS, TWICE, Answer, Fate, Phase
 
 MARKS = {ERROR: "!!", "warning": "! ", "note": "- "}
 

@@ -3,31 +3,22 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
 
 from kvmha.cluster.whatif import event_table, events, lost_mains
-from kvmha.host import CommandTimeout
+from kvmha.cluster.whatif.events import Event
+from kvmha.host import CommandTimeout, Host
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import failover, placement, whatif_answer
-from kvmha.policy.cluster_snapshot import GUEST, REPLICA
-from kvmha.policy.failover import ERROR, NOTE, WARNING, Caution, FailureEvent
+from kvmha.policy.cluster_snapshot import GUEST, REPLICA, ClusterSnapshot
+from kvmha.policy.failover import ERROR, NOTE, WARNING, Caution, FailoverOutlook, FailureEvent, Severity
 from kvmha.policy.formats import format_first, format_list
 from kvmha.policy.scheduler_plan import PlannedTransition
-from kvmha.policy.whatif_answer import DOWN, HELD, STOPS, Answer, SimulatedEvents
+from kvmha.policy.whatif_answer import DOWN, HELD, STOPS, Answer, Phase, SimulatedEvents
 from kvmha.remedy import problem_of
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate
-from kvmha.tools.pacemaker.cib import simulated_events
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from kvmha.cluster.whatif.events import Event
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.failover import FailoverOutlook, Severity
-    from kvmha.policy.whatif_answer import Phase
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, simulated_events
 
 ROUNDS = 6
 """The most transitions that are simulated until the cluster is idle."""

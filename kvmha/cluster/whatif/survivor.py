@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha import decision_journal
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.cluster_source import ClusterFiles, Source
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.policy import survivor
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.survivor import SurvivorDecision
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
-from kvmha.tools.pacemaker.cib import fence_delay
-
-if TYPE_CHECKING:
-    from kvmha.cluster.state.cluster_source import ClusterFiles, Source
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.survivor import SurvivorDecision
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, fence_delay
 
 
 class ClusterChanged(Exception):

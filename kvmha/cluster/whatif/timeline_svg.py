@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.html import charts, report_file
 from kvmha.cluster.html.rendering import render
+from kvmha.host import Host
+from kvmha.policy.action_times import PlanMoment
+from kvmha.policy.whatif_answer import Answer, Phase
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.action_times import PlanMoment
-    from kvmha.policy.whatif_answer import Answer, Phase
 
 MAX_GRID_LINES = 10
 COLOURS = {"lost": "#b03030", "fence": "#c06010", "start": "#2f7d32", "stop": "#707070", "move away": "#2060a0"}

@@ -9,18 +9,14 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from kvmha.features.adopt.differences import SHELL_TRUE, name_differences
+from kvmha.ocf.spec import Param
 from kvmha.policy.booleans import is_true
 from kvmha.record import Record
 from kvmha.resources.floating_ip.params import PARAMS as ADDRESS_PARAMS
 from kvmha.resources.virtual_domain.params import PARAMS as GUEST_PARAMS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.ocf.spec import Param
 
 GUEST = "VirtualDomain"
 ADDRESS = "FloatingIP"

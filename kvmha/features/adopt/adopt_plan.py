@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import difflib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_parameters, adopt_utilization
@@ -11,15 +11,10 @@ from kvmha.ocf.tracing import TRACE_PARAMS
 from kvmha.policy import firmware_copies
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.pacemaker.cib import editor, own_properties
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import Element, editor, own_properties
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.tools.pacemaker import cib
-    from kvmha.tools.pacemaker.cib import Element
-
-    ParameterNames = Callable[[str], "frozenset[str] | None"]
+ParameterNames = Callable[[str], "frozenset[str] | None"]
 
 ADOPTING = "kvmha-adopt"
 """The meta attribute that marks a resource as being adopted, and the end of that block's id."""

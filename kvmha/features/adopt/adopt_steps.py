@@ -14,25 +14,20 @@ the next run, on any node and in either direction, goes on from there.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.cluster.state import guest_processes
+from kvmha.cluster.state.guest_processes import ResourceState, Run
 from kvmha.features.adopt import adopt_parameters, adopt_plan
+from kvmha.features.adopt.adopt_plan import AdoptPlan
 from kvmha.features.adopt.start_places import StartPlaces
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.record import Record, plain
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.resources.virtual_domain.guest_name import DOUBT
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from kvmha.cluster.state.guest_processes import ResourceState, Run
-    from kvmha.features.adopt.adopt_plan import AdoptPlan
-    from kvmha.host import Host
 
 STATE_FOLDER = "/var/lib/kvmha/adopt"
 """What resources were before their adoption: one file each, on the node where it was begun."""

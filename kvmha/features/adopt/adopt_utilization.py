@@ -7,16 +7,12 @@ offers, for Pacemaker would stop it for good.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib
 
 MEMORY = "hv_memory"
 HOST_MEMORY = "host_memory"

@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import guest_processes
 from kvmha.features.adopt import adopt_plan, adopt_steps
+from kvmha.features.adopt.adopt_plan import AdoptPlan
 from kvmha.features.adopt.start_places import StartPlaces
 from kvmha.features.adopt.start_proof import StartProof
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
-
-if TYPE_CHECKING:
-    from kvmha.features.adopt.adopt_plan import AdoptPlan
-    from kvmha.host import Host
 
 QUERY_TIMEOUT_S = 60.0
 

@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import UnfinishedError, operate
 from kvmha.cluster.state import stopped_resources
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_plan, adopt_steps
+from kvmha.features.adopt.adopt_plan import AdoptPlan
+from kvmha.features.adopt.adopt_steps import Proof
+from kvmha.host import Host
 from kvmha.policy.claims import CONTROL
 from kvmha.remedy import join
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.adopt.adopt_plan import AdoptPlan
-    from kvmha.features.adopt.adopt_steps import Proof
-    from kvmha.host import Host
 
 
 def run_adoption(host: Host, plan: AdoptPlan, say: Callable[[str], None], *, is_dry_run: bool) -> tuple[Proof, ...]:

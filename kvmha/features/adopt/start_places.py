@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.state import guest_processes
 from kvmha.cluster.state.constraints import ConstraintReader
 from kvmha.policy.cluster_snapshot import INFINITY, add_scores
 from kvmha.tools.pacemaker import cib, cluster_mounts
 from kvmha.tools.pacemaker.cib import is_true, node_status
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 DEVICE_AGENTS = ("LVM", "LVM-activate", "drbd", "DRBD")
 

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access
+from kvmha.features.adopt.adopt_plan import Swap
+from kvmha.features.adopt.start_places import StartPlaces
 from kvmha.host import CommandError, CommandMissing
 from kvmha.nodes import relayed_messages
+from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
 from kvmha.ocf.agent import OcfError
 from kvmha.record import Record
@@ -19,11 +21,6 @@ from kvmha.remedy import advise, with_remedy, without_subject
 from kvmha.resources.virtual_domain import definition, validation
 from kvmha.tools import ssh
 from kvmha.tools.pacemaker import crm_resource
-
-if TYPE_CHECKING:
-    from kvmha.features.adopt.adopt_plan import Swap
-    from kvmha.features.adopt.start_places import StartPlaces
-    from kvmha.nodes.access import NodeAccess
 
 AGENT_FOLDER = "/usr/lib/ocf/resource.d/kvmha"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from kvmha import decision_journal
 from kvmha.actions.admission import (
@@ -25,10 +25,13 @@ from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
 from kvmha.errors import ObjectionsError, UserError
 from kvmha.features.apply import apply_plan, apply_steps, drbd_ties, host_files, lost_guests
+from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
 from kvmha.features.apply.described_definitions import read_definitions
-from kvmha.host import CommandError
+from kvmha.features.apply.host_files import HostFiles
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.claims import CHANGE, CONTROL
+from kvmha.policy.stopped_resources import StoppedResource
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools import drbd
@@ -36,15 +39,7 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import definition_changes, pool_disks
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.cib.difference import CHANGE as CHANGED
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
-
-    from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
-    from kvmha.features.apply.host_files import HostFiles
-    from kvmha.host import Host
-    from kvmha.policy.stopped_resources import StoppedResource
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 
 class ApplyOptions(Record):

@@ -3,37 +3,40 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping
 
 from kvmha.cluster.description import primary_role, render
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.features.apply import corosync_items, drbd_ties, start_orders
 from kvmha.features.apply.parameter_meaning import is_same_parameter
 from kvmha.features.apply.stored_settings import find_differences
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.policy.scheduler_plan import PlannedChange
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_simulate, crm_verify
-from kvmha.tools.pacemaker.cib import applied_digests, definition_changes, kept_stopped, merge, parse_timeout_ms
+from kvmha.tools.pacemaker.cib import (
+    Cib,
+    Document,
+    Element,
+    applied_digests,
+    definition_changes,
+    kept_stopped,
+    merge,
+    parse_timeout_ms,
+)
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
+from kvmha.tools.pacemaker.cib.difference import Comparison, Difference
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.systemd import systemctl
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.policy.scheduler_plan import PlannedChange
-    from kvmha.tools.pacemaker.cib import Cib, Document, Element
-    from kvmha.tools.pacemaker.cib.difference import Comparison, Difference
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-
-    PredictStranded = Callable[[str], "Mapping[str, str] | None"]
-    """Returns what should run but would stay down with a CIB, by name with the reason; None if that is not known."""
+PredictStranded = Callable[[str], "Mapping[str, str] | None"]
+"""Returns what should run but would stay down with a CIB, by name with the reason; None if that is not known."""
 
 QUERY_TIMEOUT_S = 30.0
 

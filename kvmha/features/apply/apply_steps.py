@@ -8,25 +8,20 @@ can simply be repeated.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection
 
 from kvmha.cluster.description import cluster_yaml, stored_description
 from kvmha.cluster.description.configuration.fence_devices import SBD_DEVICE
 from kvmha.features.apply import apply_plan, corosync_items, fence_trial, new_cluster
-from kvmha.host import CommandError
+from kvmha.features.apply.apply_plan import ApplyPlan, PredictStranded, WantedCluster
+from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
 from kvmha.tools.pacemaker.cib import kept_stopped
+from kvmha.tools.pacemaker.cib.difference import Comparison, Difference
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from kvmha.features.apply.apply_plan import ApplyPlan, PredictStranded, WantedCluster
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib.difference import Comparison, Difference
-
-    ChooseDifferences = Callable[[Comparison], Collection[Difference]]
+ChooseDifferences = Callable[[Comparison], Collection[Difference]]
 
 IDLE_TIMEOUT_S = 300.0
 """Seconds that the cluster may take to carry out a step."""

@@ -8,22 +8,17 @@ from __future__ import annotations
 import ipaddress
 import os
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.host_network import certificate_names
 from kvmha.errors import UserError, cannot_read
 from kvmha.features.apply.apply_steps import ApplyError
-from kvmha.host import CommandError
+from kvmha.features.apply.host_survey import HostSurvey
+from kvmha.features.apply.root_shell import RootShell
+from kvmha.host import CommandError, Host
 from kvmha.record import Record
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.features.apply.host_survey import HostSurvey
-    from kvmha.features.apply.root_shell import RootShell
-    from kvmha.host import Host
 
 TIMEOUT_S = 120.0
 

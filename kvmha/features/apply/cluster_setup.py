@@ -5,7 +5,7 @@ Each step finds out whether it has been taken, so an interrupted run continues w
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster.description.cluster_yaml import is_pair
@@ -19,23 +19,18 @@ from kvmha.features.apply import (
     new_cluster_by_ssh,
     quorum_device,
 )
+from kvmha.features.apply.apply_description import Applied, ApplyOptions
+from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
+from kvmha.features.apply.certificates import CertificatePlan
 from kvmha.features.apply.corosync_nodes import find_nodes
-from kvmha.features.apply.host_preparation import STOP_CLUSTER, HostPreparation, refuse
+from kvmha.features.apply.host_preparation import STOP_CLUSTER, CertificateOptions, HostPreparation, refuse
 from kvmha.features.apply.host_survey import BARE, MEMBER
 from kvmha.features.apply.new_services import NewServices
+from kvmha.host import Host
 from kvmha.policy.survivor import TIMER as SURVIVOR_TIMER
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.features.apply.apply_description import Applied, ApplyOptions
-    from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
-    from kvmha.features.apply.certificates import CertificatePlan
-    from kvmha.features.apply.host_preparation import CertificateOptions
-    from kvmha.host import Host
 
 
 class SetupResult(Record):

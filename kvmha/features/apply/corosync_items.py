@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.corosync.corosync_conf import Section
 from kvmha.tools.pacemaker.cib.configuration_items import COROSYNC, Item
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.tools.corosync.corosync_conf import Section
 
 ID = "corosync.conf"
 

@@ -6,23 +6,18 @@ sbd starts only together with them, and corosync reads wait_for_all only when it
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.actions.guest_config import restart_maintenance
 from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
 from kvmha.errors import UserError
 from kvmha.features.apply import new_cluster, quorum_device
 from kvmha.features.apply.apply_steps import IDLE_TIMEOUT_S, ApplyError
+from kvmha.features.apply.host_preparation import HostPreparation
 from kvmha.host import CommandError
 from kvmha.remedy import advise, join, with_remedy
-from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.features.apply.host_preparation import HostPreparation
-    from kvmha.tools.pacemaker import crm_mon
 
 RESTART = """\
 systemctl stop pacemaker || exit

@@ -7,20 +7,23 @@ from __future__ import annotations
 
 import functools
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 import yaml
 
 from kvmha.cluster.description import cluster_yaml, description_text, stored_description
 from kvmha.cluster.description.configuration import settings
-from kvmha.cluster.description.fields import CLUSTER
+from kvmha.cluster.description.configuration.parts import Setting
+from kvmha.cluster.description.fields import CLUSTER, ClusterDescription
 from kvmha.cluster.description.resource_ids import drbd_device_id
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.cluster_source import read_text_file
 from kvmha.errors import UserError, cannot_write
 from kvmha.features.apply import apply_description, apply_plan, apply_steps
-from kvmha.features.apply.running_nodes import as_options, describe_nodes
+from kvmha.features.apply.apply_plan import ApplyPlan
+from kvmha.features.apply.running_nodes import Values, as_options, describe_nodes
 from kvmha.features.apply.running_resources import describe_resources, find_obstacle
+from kvmha.host import Host
 from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
@@ -29,15 +32,6 @@ from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.cluster.description.configuration.parts import Setting
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.features.apply.apply_plan import ApplyPlan
-    from kvmha.features.apply.running_nodes import Values
-    from kvmha.host import Host
 
 SOURCE = "cluster.yaml"
 

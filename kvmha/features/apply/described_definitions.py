@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import definition
+from kvmha.actions.admission.author import Author
 from kvmha.actions.admission.definition import list_uuids, refuse_taken_uuid
 from kvmha.cluster.description import guest_sizes
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import UserError
 from kvmha.features.apply import apply_plan
+from kvmha.host import Host
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-
-if TYPE_CHECKING:
-    from kvmha.actions.admission.author import Author
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
 
 
 def read_definitions(

@@ -7,23 +7,17 @@ transaction, because nobody has checked a configuration that is half changed.
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
+from types import ModuleType
+from typing import Any
 
 from kvmha.cluster.description import crmsh_commands, pcs_commands
 from kvmha.cluster.description.creation_commands import creation_argvs
 from kvmha.policy.secret_names import HIDDEN, hide_addresses, is_secret
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import definition_changes, merge_alert
-from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, FieldChange
-from kvmha.tools.pacemaker.cib.records import Alert, Resource
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from types import ModuleType
-    from typing import Any
-
-    from kvmha.tools.pacemaker.cib.difference import Difference
-    from kvmha.tools.pacemaker.cib.records import Cib, Operation
+from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, Difference, FieldChange
+from kvmha.tools.pacemaker.cib.records import Alert, Cib, Operation, Resource
 
 FLAVOURS = {"pcs": pcs_commands, "crmsh": crmsh_commands}
 

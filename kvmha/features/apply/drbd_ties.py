@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.actions.guest_config import live_description, open_disks
 from kvmha.cluster.description import primary_role
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.remedy import about, advise
-from kvmha.tools.pacemaker.cib import applied_digests
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.cib import Cib, Element, applied_digests
 
 
 def keep_open_disks(host: Host, described: ClusterDescription, live: Cib) -> tuple[ClusterDescription, set[str]]:

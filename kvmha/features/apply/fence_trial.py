@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
+from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import editor, node_status
+from kvmha.tools.pacemaker.cib import Element, editor, node_status
 from kvmha.tools.pacemaker.cib.configuration_items import TRIAL
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 SUFFIX = "-kvmha-trial"
 

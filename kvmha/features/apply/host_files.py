@@ -5,21 +5,16 @@ from __future__ import annotations
 import functools
 import hashlib
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.cluster.description import node_files, render
-from kvmha.host import CommandError
+from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.peer_data import is_same_node
 from kvmha.record import Record
 from kvmha.tools.drbd import shared_secret
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
 
 HOSTS = "/etc/hosts"
 

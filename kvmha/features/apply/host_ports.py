@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import itertools
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
+from kvmha.cluster.description.fields import ClusterDescription, Node
 from kvmha.cluster.description.host_network import (
     COROSYNC_PORT,
     LIBVIRT_PORTS,
@@ -18,17 +19,11 @@ from kvmha.cluster.description.host_network import (
     firewall_ports,
 )
 from kvmha.features.apply.apply_steps import ApplyError
-from kvmha.features.apply.host_survey import BARE
+from kvmha.features.apply.host_survey import BARE, HostSurvey
+from kvmha.features.apply.root_shell import RootShell
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.network import port_trial
 from kvmha.tools.network.port_trial import Target
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-
-    from kvmha.cluster.description.fields import ClusterDescription, Node
-    from kvmha.features.apply.host_survey import HostSurvey
-    from kvmha.features.apply.root_shell import RootShell
 
 OPTION = "--try-ports"
 """What kvmha is called with on each host, before the targets as JSON."""

@@ -6,11 +6,13 @@ import base64
 import io
 import os
 import tarfile
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager
 
 from kvmha import decision_journal, package_names, running_command
 from kvmha.actions.guest_config.restart_maintenance import SETUP_LOCK
 from kvmha.cluster.description import node_files, render
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import ObjectionsError
 from kvmha.features.apply import (
@@ -21,24 +23,18 @@ from kvmha.features.apply import (
     new_thin_pools,
     own_drbd_files,
 )
+from kvmha.features.apply.apply_description import ApplyOptions
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.corosync_nodes import find_nodes
 from kvmha.features.apply.host_survey import BARE, FOREIGN, MEMBER
+from kvmha.features.apply.new_thin_pools import NewPool
 from kvmha.features.apply.root_shell import RootShell
+from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.policy import thin_layout
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from contextlib import AbstractContextManager
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.features.apply.apply_description import ApplyOptions
-    from kvmha.features.apply.new_thin_pools import NewPool
-    from kvmha.host import Host
 
 STOP_CLUSTER = f"""\
 set -e

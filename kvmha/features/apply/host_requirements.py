@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping, Sequence
 
 from kvmha import package_names
 from kvmha.cluster.description.configuration.settings import msgwait_s
+from kvmha.cluster.description.fields import ClusterDescription, Node, Pool
 from kvmha.features.apply import new_thin_pools
 from kvmha.features.apply.apply_steps import ApplyError
-from kvmha.features.apply.host_survey import BARE
+from kvmha.features.apply.host_survey import BARE, HostSurvey
+from kvmha.features.apply.new_thin_pools import PoolFinding
+from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.network_links import normalize_address
@@ -17,14 +20,6 @@ from kvmha.policy.peer_data import is_same_node
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.fencing import sbd
 from kvmha.tools.libvirt import hook
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from kvmha.cluster.description.fields import ClusterDescription, Node, Pool
-    from kvmha.features.apply.host_survey import HostSurvey
-    from kvmha.features.apply.new_thin_pools import PoolFinding
-    from kvmha.features.apply.root_shell import RootShell
 
 STORAGE_TIMEOUT_S = 60.0
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import base64
 import hashlib
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterable
+from typing import Final, Literal
 
 from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import UserError
 from kvmha.features.apply.apply_steps import ApplyError
+from kvmha.features.apply.root_shell import RootShell
 from kvmha.policy.network_links import normalize_address
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
@@ -16,11 +18,6 @@ from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.features.apply.root_shell import RootShell
 
 JOIN_MARK = "/var/lib/kvmha/joining"
 """On a new host, from the first change by kvmha node to the last, to tell it from a member."""

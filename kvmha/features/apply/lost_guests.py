@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Sequence
 
 from kvmha.actions.backup_store.repository import list_backups
 from kvmha.cluster.description import backup_settings
+from kvmha.cluster.description.fields import ClusterDescription, Guest
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.features.apply.apply_plan import WantedCluster
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about, advise, join, with_remedy
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain.disks import parse_hard_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
-    from kvmha.cluster.description.fields import ClusterDescription, Guest
-    from kvmha.features.apply.apply_plan import WantedCluster
-    from kvmha.host import Host
 
 TIMEOUT_S = 30.0
 

@@ -8,21 +8,16 @@ from __future__ import annotations
 
 import os
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.errors import UserError
 from kvmha.features.apply import apply_plan, corosync_items, new_cluster_by_ssh
-from kvmha.host import CommandError, CommandFailed
+from kvmha.features.apply.apply_plan import WantedCluster
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about, advise
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, first_cib, pcs
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.apply.apply_plan import WantedCluster
-    from kvmha.host import Host
 
 PASSWORD = "HACLUSTER_PASSWORD"
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 import base64
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping
 
 from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
 from kvmha.errors import UserError
 from kvmha.features.apply import corosync_items
-from kvmha.host import CommandError, CommandFailed
+from kvmha.features.apply.apply_plan import WantedCluster
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
@@ -23,12 +24,6 @@ from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf, qdevice_certificates
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import first_cib
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from kvmha.features.apply.apply_plan import WantedCluster
-    from kvmha.host import Host
 
 CONNECT_TIMEOUT_S = 10
 """Seconds to reach a node for the first time: a new machine may still be busy with its boot."""

@@ -6,23 +6,18 @@ Invariant: sbd starts only after the device votes. In a pair without one it rese
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config import restart_maintenance
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.features.apply import daemon_restart, quorum_device
-from kvmha.features.apply.host_preparation import refuse
+from kvmha.features.apply.apply_plan import WantedCluster
+from kvmha.features.apply.host_preparation import HostPreparation, refuse
 from kvmha.nodes import lock
 from kvmha.policy.claims import DRAIN
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_mon
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.features.apply.apply_plan import WantedCluster
-    from kvmha.features.apply.host_preparation import HostPreparation
 
 
 class NewServices:

@@ -6,9 +6,11 @@ write. Nothing is ever removed: an interrupted run continues only in its own vol
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.cluster.description.fields import Pool
 from kvmha.features.apply.apply_steps import ApplyError
+from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import CommandError
 from kvmha.policy import thin_layout
 from kvmha.policy.formats import format_bytes
@@ -16,12 +18,6 @@ from kvmha.policy.thin_layout import ThinLayout
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.tools.block import lvm, thin_pools
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.cluster.description.fields import Pool
-    from kvmha.features.apply.root_shell import RootShell
 
 UNFINISHED_TAG = "kvmha-unfinished"
 """On a volume group, from its creation until it has its pool."""

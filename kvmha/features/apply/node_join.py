@@ -6,7 +6,7 @@ a joining host from a member, which is never written over; so an interrupted run
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools.cluster_pools import ClusterPools
@@ -22,24 +22,18 @@ from kvmha.features.apply import (
     node_processor,
 )
 from kvmha.features.apply import new_cluster_by_ssh as by_ssh
-from kvmha.features.apply.host_preparation import HostPreparation, refuse
+from kvmha.features.apply.apply_description import ApplyOptions
+from kvmha.features.apply.apply_plan import WantedCluster
+from kvmha.features.apply.cluster_setup import SetupResult
+from kvmha.features.apply.host_preparation import CertificateOptions, HostPreparation, refuse
 from kvmha.features.apply.host_survey import BARE, JOIN_MARK, MEMBER
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.corosync import corosync_quorumtool
+from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import pool_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.features.apply.apply_description import ApplyOptions
-    from kvmha.features.apply.apply_plan import WantedCluster
-    from kvmha.features.apply.cluster_setup import SetupResult
-    from kvmha.features.apply.host_preparation import CertificateOptions
-    from kvmha.host import Host
-    from kvmha.tools.corosync import corosync_conf
 
 ADD = "add"
 REPLACE = "replace"

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.facts.records import GUEST_AGENTS, KEPT, definition_path
 from kvmha.cluster.state import node_processors
 from kvmha.cluster.state.missing_files import URI
 from kvmha.cluster.state.node_facts import query_kept_definitions
+from kvmha.features.apply.root_shell import RootShell
+from kvmha.host import Host
 from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import describe_cpu, describe_harm, describe_lacks, find_differences
 from kvmha.policy.processors import HOST_MODEL, Cpu
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.processor import parse_cpu
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.features.apply.root_shell import RootShell
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib
 
 
 def find_warnings(shell: RootShell, description: ClusterDescription, live: Cib, new: str) -> Iterator[str]:

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cluster.description import node_files
+from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.features.apply.root_shell import RootShell
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.features.apply.root_shell import RootShell
 
 LIST_UNMARKED = """\
 for file in /etc/drbd.d/global_common.conf /etc/drbd.d/*.res; do

@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-from kvmha.ocf.spec import ParamError
+from kvmha.ocf.spec import Param, ParamError
 from kvmha.policy.network_links import normalize_address
 from kvmha.resources.drbd.params import PARAMS as DRBD
 from kvmha.resources.floating_ip.params import PARAMS as FLOATING_IP
 from kvmha.resources.virtual_domain.params import PARAMS as VIRTUAL_DOMAIN
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.ocf.spec import Param
 
 TABLES = {
     f"ocf:kvmha:{agent}": {param.name: param for param in params}

@@ -6,20 +6,16 @@ has quorum by its two nodes, so both have to be online.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.features.apply import new_cluster_by_ssh as by_ssh
+from kvmha.features.apply.apply_plan import WantedCluster
 from kvmha.features.apply.apply_steps import ApplyError
+from kvmha.features.apply.host_preparation import HostPreparation
 from kvmha.features.apply.new_cluster import quorum_device_host
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool, qdevice_certificates
 from kvmha.tools.fencing import sbd
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.features.apply.apply_plan import WantedCluster
-    from kvmha.features.apply.host_preparation import HostPreparation
 
 UNIT = "corosync-qdevice"
 

@@ -3,24 +3,19 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
+from typing import TypeVar
 
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.features.apply.apply_steps import ApplyError
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.remedy import about
 from kvmha.tools import ssh
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from typing import TypeVar
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-
-    T = TypeVar("T")
+T = TypeVar("T")
 
 CONNECT_TIMEOUT_S = 10
 

@@ -4,30 +4,23 @@ from __future__ import annotations
 
 import ipaddress
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from kvmha.cluster.description.fields.nodes import AT_ONCE, DEVICE, FENCING_DELAY_S, NETWORK, SBD
 from kvmha.cluster.description.node_offers import NO_OFFER
-from kvmha.cluster.description.yaml_reader import defaults
-from kvmha.host import CommandError
+from kvmha.cluster.description.yaml_reader import Field, defaults
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import FenceDevice
+from kvmha.cluster.facts.ring import Ring, RingNode
+from kvmha.host import CommandError, Host
 from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES, SBD_AGENTS
 from kvmha.tools.fencing import sbd
 from kvmha.tools.fencing.fence_agent import parse_host_map
-from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
+from kvmha.tools.pacemaker.cib import Cib, is_true, parse_interval_ms
 
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-    from typing import Any
-
-    from kvmha.cluster.description.yaml_reader import Field
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import FenceDevice
-    from kvmha.cluster.facts.ring import Ring, RingNode
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib
-
-    Values = dict[str, Any]
+Values = dict[str, Any]
 
 TIMEOUT_S = 30.0
 

@@ -7,28 +7,21 @@ constraint is described only if they write the same one, as another would be add
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterator, Sequence
 
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.configuration.settings import APART, PREFERENCE, PREFERENCE_OF_AVOIDED, PRIORITY
 from kvmha.cluster.description.fields.resources import ALERT, DRBD, FLOATING_IP, GUEST, MIGRATION, REPLICATION
 from kvmha.cluster.description.live_fields import list_colocated, list_scored_nodes, read_fields
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
-from kvmha.features.apply.running_nodes import as_number, as_options, without_defaults
-from kvmha.host import CommandError
+from kvmha.features.apply.running_nodes import Values, as_number, as_options, without_defaults
+from kvmha.host import CommandError, Host
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.power_agents import POWER_ON_ALERT
 from kvmha.tools import drbd
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
-from kvmha.tools.pacemaker.cib import is_true, parse_timeout_ms
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
-
-    from kvmha.features.apply.running_nodes import Values
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Resource
+from kvmha.tools.pacemaker.cib import Cib, Resource, is_true, parse_timeout_ms
 
 TIMEOUT_S = 30.0
 

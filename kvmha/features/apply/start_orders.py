@@ -6,22 +6,16 @@ description, and go on naming a guest that an apply has to remove.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.actions.guest_config import live_description
 from kvmha.cluster.description import render
 from kvmha.cluster.description.configuration import GUESTS_BEFORE_DEVICES, guests_before_devices
 from kvmha.cluster.description.configuration.resources import UNLOCKED_FIRST, unlocked_guests_first
+from kvmha.cluster.description.fields import ClusterDescription, Guest
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import editor
-from kvmha.tools.pacemaker.cib.difference import REMOVE
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.cluster.description.fields import ClusterDescription, Guest
-    from kvmha.tools.pacemaker.cib import Cib, Document, Element
-    from kvmha.tools.pacemaker.cib.difference import Comparison
+from kvmha.tools.pacemaker.cib import Cib, Document, Element, editor
+from kvmha.tools.pacemaker.cib.difference import REMOVE, Comparison
 
 
 def with_other_guests(wanted: Document, described: ClusterDescription, live: Cib, comparison: Comparison) -> Document:

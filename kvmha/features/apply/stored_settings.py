@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from kvmha.cluster.description import stored_description
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.record import plain
+from kvmha.tools.pacemaker.cib import Cib
 from kvmha.tools.pacemaker.cib.configuration_items import Item
-from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, Difference, FieldChange
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.tools.pacemaker.cib import Cib
-    from kvmha.tools.pacemaker.cib.difference import DifferenceAct
+from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, Difference, DifferenceAct, FieldChange
 
 NODE_OFFERS = ("networks", "devices", "storage", "cpu")
 

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha import alert
 from kvmha.actions.sandbox.copy_lines import format_proof
+from kvmha.features.backup.maintenance import MaintenanceProblem
+from kvmha.features.backup.proof_schedule import ProofOutcome
+from kvmha.features.backup.schedule import BackupOutcome
+from kvmha.host import Host
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    from kvmha.features.backup.maintenance import MaintenanceProblem
-    from kvmha.features.backup.proof_schedule import ProofOutcome
-    from kvmha.features.backup.schedule import BackupOutcome
-    from kvmha.host import Host
 
 
 def send_for_backup(host: Host, outcome: BackupOutcome) -> None:

@@ -11,13 +11,15 @@ import contextlib
 import glob
 import os
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent
 from kvmha.actions.guest_data.guest_files import read_guest_files
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.features.backup.change_tracking import ChangeTracker
+from kvmha.host import Host
 from kvmha.interruption import Undisturbed
+from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -25,18 +27,12 @@ from kvmha.tools.libvirt import BACKUP, LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.backup import (
     BackupOrder,
     GuestBackup,
+    RunningDisk,
     scratch_path,
     socket_path,
 )
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_process, scratch_images
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.host import Host
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.tools.libvirt.backup import RunningDisk
 
 URI = "qemu:///system"
 

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.repository import StoredState
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup import schedule
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import backup_plan, backup_upkeep
+from kvmha.policy.backup_plan import ClusterBackups, GuestBackupState
+from kvmha.policy.backup_upkeep import RepositoryState
 from kvmha.record import Record
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import ClusterBackups, GuestBackupState
-    from kvmha.policy.backup_upkeep import RepositoryState
 
 STATUS_TIMEOUT_S = 15.0
 """Seconds for the repository; without its answer the status has what the cluster knows."""

@@ -11,28 +11,21 @@ from __future__ import annotations
 
 import contextlib
 import secrets
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 from kvmha.actions.guest_data.disk_identity import identify_running
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.byte_ranges import Ranges
 from kvmha.policy.disk_snapshots import IMAGE_PREFIX
+from kvmha.policy.guest import GuestIdentity
 from kvmha.storage import layers, thin_blocks
-from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.storage.thin_blocks import ThinBlocks
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable, hook, memory_bitmaps
-from kvmha.tools.libvirt.backup import BITMAP_CONTEXT, GuestBackup
+from kvmha.tools.libvirt.backup import BITMAP_CONTEXT, GuestBackup, RunningDisk
 from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.byte_ranges import Ranges
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.storage.thin_blocks import ThinBlocks
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.libvirt.backup import RunningDisk
 
 PREFIX = hook.BITMAP_PREFIX
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records
@@ -16,6 +17,7 @@ from kvmha.actions.backup_store.catalog import find_backups
 from kvmha.actions.backup_store.repository import open_repository, refuse_unwritable
 from kvmha.actions.backup_store.store import BY_HAND, prepare_backup
 from kvmha.actions.command_frame import guest_watch, unfinished
+from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_data import live_cluster
 from kvmha.actions.guest_data.guest_view import ViewError
 from kvmha.actions.pools import held_disks
@@ -26,29 +28,24 @@ from kvmha.features.backup.backup_job import URI
 from kvmha.features.backup.leaving_guest import SHUTTING_DOWN as SHUTTING_DOWN
 from kvmha.features.backup.leaving_guest import LeavingGuest
 from kvmha.features.backup.schedule import BackupOutcome
+from kvmha.host import Host
 from kvmha.nodes import lock, own_name, relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf import state_file
 from kvmha.policy import backup_plan
+from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.claims import CHANGE, READ
+from kvmha.policy.claims import CHANGE, READ, ClaimKind
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
 from kvmha.policy.guest_state import LAST_BACKUP_LOCK
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, node_status
+from kvmha.tools.pacemaker.cib import Document, Element, kept_stopped, move_constraint, node_status
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.actions.command_frame.progress import Say
     from kvmha.features.backup.schedule import MakeBackup
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.claims import ClaimKind
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.pacemaker.cib import Document, Element
 
 WAIT_LIMIT_S = 1800.0
 """For another backup of the node to end, and for the cluster to stop a guest and what needs it."""

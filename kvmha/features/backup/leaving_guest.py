@@ -7,25 +7,21 @@ its disks have had: a machine that was reset cannot write before it has read, so
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
+from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_data.freeze import has_agent
 from kvmha.actions.guest_data.guest_view import ViewError
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.interruption import Undisturbed
 from kvmha.ocf import state_file
+from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.guest_state import AWAKE, SHUT_DOWN_FILE
 from kvmha.remedy import about, advise
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.kept_shutdown import GONE, LATE, KeptShutdown
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.guest import GuestIdentity
 
 CALL_LIMIT = 120.0
 

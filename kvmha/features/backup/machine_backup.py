@@ -5,13 +5,14 @@ from __future__ import annotations
 import contextlib
 import functools
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 import kvmha
 from kvmha.actions.backup_store.catalog import Catalog, find_backups
 from kvmha.actions.backup_store.cluster_files import FACTS, FACTS_VERSION
 from kvmha.actions.backup_store.repository import open_repository, refuse_missing_programs, refuse_unwritable
-from kvmha.actions.backup_store.store import BY_HAND, prepare_backup, store_view
+from kvmha.actions.backup_store.store import BY_HAND, Preparation, prepare_backup, store_view
+from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_data import stopped_disks
 from kvmha.actions.guest_data.disk_identity import identify_stopped
 from kvmha.actions.guest_data.guest_files import read_guest_files
@@ -22,26 +23,18 @@ from kvmha.errors import UserError, no_such
 from kvmha.features.backup import node_work, schedule
 from kvmha.features.backup.backup_job import URI, Base, check_running_view, open_running_view
 from kvmha.features.backup.leaving_guest import LeavingGuest
+from kvmha.host import Host
 from kvmha.policy import backup_plan
-from kvmha.policy.backup_plan import ClusterBackups
+from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
 from kvmha.storage import layers
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
-from kvmha.tools.libvirt.definitions import Definitions
+from kvmha.tools.libvirt.definitions import Definitions, KeptDomain
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.actions.backup_store.store import Preparation
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.libvirt.definitions import KeptDomain
 
 FOLDER = "/var/lib/kvmha/last-backups"
 """By UUID, the id of a domain's last backup, and words for its disks as they were when it had ended."""

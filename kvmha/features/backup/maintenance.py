@@ -3,32 +3,29 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from kvmha.actions.backup_store import cluster_records, repository, store
 from kvmha.actions.backup_store.catalog import TAGS, Catalog
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.progress import Say
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup import node_work, removal, schedule
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import lock, own_name
 from kvmha.policy import backup_upkeep
+from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backup_records import UpkeepRecord
 from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.tools.restic import RepositoryDamagedError, RepositoryMissingError
+from kvmha.tools.restic import RepositoryDamagedError, RepositoryMissingError, Restic
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-    from kvmha.policy.backup_records import UpkeepRecord
-    from kvmha.policy.stored_backups import Backup
     from kvmha.record import FieldOf
-    from kvmha.tools.restic import Restic
 
 LOCK = "/run/kvmha/backup-upkeep.lock"
 

@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from kvmha.actions.backup_store import cluster_records, repository, stored_disks
 from kvmha.actions.backup_store.catalog import Catalog
 from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError
 from kvmha.features.backup import removal
+from kvmha.host import Host
+from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.claims import READ
 from kvmha.policy.renamed_backups import is_same_guest
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.stored_backups import Backup
 
 
 def remove_backups(

@@ -4,28 +4,23 @@ from __future__ import annotations
 
 import functools
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.actions.admission.author import list_author_variables
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.store import BackupRequest
 from kvmha.actions.command_frame.frame import operate, step_environment
+from kvmha.actions.command_frame.progress import Say
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError, no_such
 from kvmha.features.backup import alerts, run, schedule
 from kvmha.features.backup.schedule import BackupOutcome
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import backup_plan, sent_changes
 from kvmha.policy.claims import READ
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
 
 """What each error of the command line begins with."""
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.backup_store.cluster_records import CLUSTER_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.features.backup import backup_job
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import lock, own_name
 from kvmha.policy.backup_records import RUNNING
 from kvmha.remedy import about, advise
@@ -17,12 +17,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import timer_rest
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-
 
 LOCK = "/run/kvmha/backup.lock"
 

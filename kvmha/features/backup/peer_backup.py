@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
 from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records
@@ -18,15 +18,18 @@ from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.actions.guest_data.snapshot_create import SnapshotMaker
+from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
 from kvmha.actions.pools import held_disks, replica_doubts
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup.backup_job import definition_files
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
+from kvmha.policy.backup_plan import GuestBackupSettings
 from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
+from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
 from kvmha.remedy import about, advise
@@ -36,15 +39,7 @@ from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-
-    from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import GuestBackupSettings
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 CHECKPOINT = "thin-"
 """Before the id of a snapshot, as the checkpoint of its backup. ``@NODE`` follows if the other nodes' may differ."""

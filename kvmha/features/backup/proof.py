@@ -7,7 +7,7 @@ own. libvirt ends it with this process, and with that end the programs that show
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog, is_whole
@@ -17,21 +17,14 @@ from kvmha.actions.backup_store.stored_disks import choose_backup
 from kvmha.actions.backup_store.stored_pieces import read_files
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_data.guest_files import find_firmware_error
-from kvmha.actions.sandbox.copy_group import BOOT_LIMIT, PROOF, CopyGroup, name_copy, plan_copy, room_error
-from kvmha.actions.sandbox.copy_watch import ProofInterruptedError, ProofWatch
+from kvmha.actions.sandbox.copy_group import BOOT_LIMIT, PROOF, CopyGroup, GuestCopy, name_copy, plan_copy, room_error
+from kvmha.actions.sandbox.copy_watch import CopyWatch, ProofInterruptedError, ProofWatch
 from kvmha.features.backup import node_work
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import FAILED, UNKNOWN, ProofRecord
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.actions.sandbox.copy_group import GuestCopy
-    from kvmha.actions.sandbox.copy_watch import CopyWatch
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic, StoredFile
+from kvmha.policy.stored_backups import Backup
+from kvmha.tools.restic import Restic, StoredFile
 
 
 class _UnusableBackupError(Exception):

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.cluster_records import PROOF_LIMIT_S, PROVING
 from kvmha.actions.sandbox.copy_watch import ProofInterruptedError, node_obstacle
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup import node_work, proof, schedule
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import backup_plan
+from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.units import KIB_PER_MIB
 from kvmha.record import Record
 from kvmha.tools import restic
 from kvmha.tools.nbd import nbdkit
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.backup_records import ProofRecord
 
 
 class ProofOutcome(Record):

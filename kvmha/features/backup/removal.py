@@ -6,30 +6,23 @@ Invariant: the backup that takes the place of a removed one counts, and has all 
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records
-from kvmha.actions.backup_store.catalog import is_finished
+from kvmha.actions.backup_store.catalog import Catalog, is_finished
 from kvmha.cluster.state import site_state
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import stored_backups
+from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.site import describe_pulled
+from kvmha.policy.stored_backups import Backup
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
-from kvmha.tools.restic import NotRemovedError, format_time
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.actions.backup_store.catalog import Catalog
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import NotRemovedError, Restic, format_time
 
 
 def choose_old(host: Host, catalog: Catalog, settings: BackupSettings, guest: str) -> tuple[Backup, ...]:

@@ -5,24 +5,18 @@ Snapshots within images need nothing: they belong to the guest that has the imag
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.backup_store import catalog, cluster_records, repository
 from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.live_cluster import read_definition
+from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.remedy import about
 from kvmha.tools.block import lvm
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.restic import RepositoryMissingError
-
-if TYPE_CHECKING:
-    from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
-    from kvmha.host import Host
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import RepositoryMissingError, Restic
 
 
 class StoredCopies:

@@ -4,38 +4,31 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 
 from kvmha import system_log
 from kvmha.actions.backup_store.catalog import find_backups
 from kvmha.actions.backup_store.cluster_files import make_files
 from kvmha.actions.backup_store.repository import open_repository, refuse_missing_programs
-from kvmha.actions.backup_store.store import USUAL, store_view
-from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.actions.backup_store.store import USUAL, BackupRequest, Preparation, store_view
+from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.actions.guest_data import live_cluster
+from kvmha.actions.guest_data.guest_view import GuestView
 from kvmha.actions.guest_data.stopped_disks import open_stopped_view
 from kvmha.features.backup.backup_job import URI, Base, open_running_view
 from kvmha.features.backup.peer_backup import CHECKPOINT, back_up_by_peer
+from kvmha.host import Host
 from kvmha.nodes import own_name
+from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.stored_backups import Backup
 from kvmha.policy.units import MIB
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import stopped_backups
+from kvmha.tools.pacemaker.cib import Document, stopped_backups
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractContextManager
-
-    from kvmha.actions.backup_store.store import BackupRequest, Preparation
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_data.guest_view import GuestView
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.pacemaker.cib import Document
-
-    OpenView = AbstractContextManager[tuple[GuestView, Callable[..., None]]]
+OpenView = AbstractContextManager[tuple[GuestView, Callable[..., None]]]
 
 
 def back_up_guest(

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
 
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.catalog import protect_backup
-from kvmha.actions.command_frame.frame import operate
-from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.actions.command_frame.frame import Operation, operate
+from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.actions.guest_data import live_cluster
 from kvmha.actions.guest_data.guest_view import ViewInterruptedError
 from kvmha.cluster.facts.records import GUEST_AGENTS
@@ -18,26 +18,18 @@ from kvmha.errors import UserError
 from kvmha.features.backup import node_work
 from kvmha.features.backup.peer_backup import InterruptedBackup
 from kvmha.features.backup.run import check_guest
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import backup_plan
+from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.claims import READ
+from kvmha.policy.claims import READ, ClaimKind
+from kvmha.policy.cluster_snapshot import Resource
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-    from kvmha.policy.claims import ClaimKind
-    from kvmha.policy.cluster_snapshot import Resource
-
-    MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]
+MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]
 
 
 class BackupOutcome(Record):

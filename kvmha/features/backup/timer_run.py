@@ -3,26 +3,20 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.guest_data import live_cluster
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup import alerts, maintenance, node_work, proof_schedule, run, schedule
-from kvmha.host import CommandError
+from kvmha.features.backup.maintenance import MaintenanceProblem
+from kvmha.features.backup.proof_schedule import ProofOutcome
+from kvmha.features.backup.schedule import BackupOutcome
+from kvmha.host import CommandError, Host
 from kvmha.policy import backup_plan, backup_upkeep
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.systemd import timer_rest
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.backup.maintenance import MaintenanceProblem
-    from kvmha.features.backup.proof_schedule import ProofOutcome
-    from kvmha.features.backup.schedule import BackupOutcome
-    from kvmha.host import Host
-
 
 ORDER = schedule.RunOrder(make=run.back_up_guest, is_by_timer=True)
 

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.cluster.downtime import drill_store
 from kvmha.errors import UserError
 from kvmha.features.drill import faults, orphaned
-from kvmha.host import SIGTERM
+from kvmha.host import SIGTERM, Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 TIMEOUT_S = 180.0
 """Seconds for a runner to revert its fault."""

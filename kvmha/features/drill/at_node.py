@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.actions.command_frame import claims
 from kvmha.cluster.downtime import drill_store
 from kvmha.errors import UserError
 from kvmha.features.drill import faults
+from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.policy.claims import READ
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.host import Host
 
 
 def describe_readiness(host: Host) -> dict[str, object]:

@@ -7,24 +7,19 @@ end is checked by ``find_final_breaches``.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import Any
 
 from kvmha.cluster.downtime.drill_records import Breach
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.duplicates import Duplicate, DuplicateFinder
 from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import node_status
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.nodes.observer_streams import ObserverStreams
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 STATUS_INTERVAL_S = 1.0
 STATUS_TIMEOUT_S = 15.0

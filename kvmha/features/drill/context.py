@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import BROKEN, ERROR, LATE
+from kvmha.cluster.downtime.drill_records import BROKEN, ERROR, LATE, Breach, DrillOrder, DrillResult, Prediction
+from kvmha.cluster.downtime.drill_store import DrillStep
+from kvmha.cluster.downtime.write_check import WriteService
 from kvmha.features.drill import catalogue
+from kvmha.features.drill.cluster_watch import ClusterNames, ClusterWatch
+from kvmha.features.drill.evaluation import Baseline
+from kvmha.host import Host
+from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.cluster.downtime.drill_records import Breach, DrillOrder, DrillResult, Prediction
-    from kvmha.cluster.downtime.drill_store import DrillStep
-    from kvmha.cluster.downtime.write_check import WriteService
-    from kvmha.features.drill.cluster_watch import ClusterNames, ClusterWatch
-    from kvmha.features.drill.evaluation import Baseline
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.tools.network.service_clients import Clients, ProbeTarget
+from kvmha.tools.network.service_clients import Clients, ProbeTarget
 
 TICK_S = 0.5
 

@@ -6,19 +6,15 @@ reports. A node that cannot be reached proves nothing; what two reachable nodes 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import alert
 from kvmha.alert import Alert
+from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.features.drill.cluster_watch import ClusterNames, NodeWatch
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.cluster.downtime.drill_records import Breach
-    from kvmha.host import Host
 
 INTERVAL_S = 1.0
 """Seconds between two observations of a node. Two of each of two nodes prove it, within three or four seconds."""

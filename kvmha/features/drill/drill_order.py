@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime.drill_records import (
@@ -29,22 +30,18 @@ from kvmha.cluster.downtime.drill_records import (
 from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.errors import UserError, no_such
 from kvmha.features.drill import catalogue, faults, inject
-from kvmha.host import CommandError
+from kvmha.features.drill.request import DrillRequest
+from kvmha.host import CommandError, Host
 from kvmha.nodes import relayed_messages
-from kvmha.nodes.access import LOGIN_TIMEOUT_S
+from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy import timing
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.drill_gates import Gate
 from kvmha.remedy import about
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
     from kvmha.cluster.state.cluster_source import Source
     from kvmha.features.drill.context import DrillInputs
-    from kvmha.features.drill.request import DrillRequest
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 TARGET = "target"
 """The gate that the targets can inject the fault on themselves."""

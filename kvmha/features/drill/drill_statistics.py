@@ -3,16 +3,11 @@
 from __future__ import annotations
 
 import statistics
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
-from kvmha.cluster.downtime.drill_records import BROKEN, PASSED
+from kvmha.cluster.downtime.drill_records import BROKEN, PASSED, Outcome
 from kvmha.policy.failover_timeline import ANSWERS, FENCED, FENCING_ASKED, LOST, STARTED
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.cluster.downtime.drill_records import Outcome
 
 COMPARED_DRILLS = 10
 """With how many earlier drills one is compared."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.downtime.drill_records import (
     COMMANDS,
     ENDURED,
@@ -18,10 +16,8 @@ from kvmha.cluster.downtime.drill_records import (
 from kvmha.cluster.state import fence_trials
 from kvmha.features.drill import cluster_watch, evaluation, inject
 from kvmha.features.drill.catalogue import DRAIN, MIGRATE, MIGRATE_ALL, SHUTDOWN
+from kvmha.features.drill.context import DrillContext
 from kvmha.host import CommandError
-
-if TYPE_CHECKING:
-    from kvmha.features.drill.context import DrillContext
 
 POWER_INTERVAL_S = 3.0
 KILL_QUERY_INTERVAL_S = 2.0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime.drill_records import (
@@ -14,26 +15,25 @@ from kvmha.cluster.downtime.drill_records import (
     SURVIVED,
     UNDISTURBED,
     Breach,
+    Outcome,
+    Prediction,
     Recovery,
+    WriteResult,
 )
 from kvmha.features.drill import cluster_watch
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import journals
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import failover_timeline as timeline
 from kvmha.record import Record
+from kvmha.tools.network.service_clients import Clients
 from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import cluster_log
+from kvmha.tools.systemd.cluster_log import ClusterEvent, LogLine
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.cluster.downtime.drill_records import Outcome, Prediction, WriteResult
     from kvmha.features.drill.context import DrillInputs
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.tools.network.service_clients import Clients
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-    from kvmha.tools.systemd.cluster_log import ClusterEvent, LogLine
 
 TIMEOUT_S = 30.0
 

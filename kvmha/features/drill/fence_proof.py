@@ -7,31 +7,29 @@ their timers have done it, and the results are shown with their age.
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.alert import Alert
+from kvmha.cluster.downtime.drill_records import Outcome
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError, no_such
 from kvmha.features.drill import gated_run
 from kvmha.features.drill.catalogue import POWER_CUT
+from kvmha.features.drill.preparation import Prepared
 from kvmha.features.drill.request import DrillRequest
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy.drill_gates import PLACE
+from kvmha.policy.fencing_proof import FencePath, FenceTrial
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.cluster.downtime.drill_records import Outcome
-    from kvmha.cluster.facts import Facts
     from kvmha.features.drill.gated_run import Operator
-    from kvmha.features.drill.preparation import Prepared
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.fencing_proof import FencePath, FenceTrial
 
 UNPROVEN = 1
 """The exit code of kvmha fence prove if a path is not proven."""

@@ -2,28 +2,25 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from kvmha import alert
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import BROKEN, GUEST, NODE, PASSED
+from kvmha.cluster.downtime.drill_records import BROKEN, GUEST, NODE, PASSED, Outcome
 from kvmha.cluster.state import preconditions
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, orphaned, preparation, report_page
+from kvmha.features.drill.preparation import Prepared
+from kvmha.features.drill.request import DrillRequest
 from kvmha.features.drill.runner import DrillRunner
+from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about, advise, join, with_remedy
 
 if TYPE_CHECKING:
-    from typing import Protocol
-
-    from kvmha.cluster.downtime.drill_records import Outcome
-    from kvmha.features.drill.preparation import Prepared
-    from kvmha.features.drill.request import DrillRequest
-    from kvmha.host import Host
 
     class Operator(Protocol):
         """The person who runs a drill."""

@@ -6,17 +6,15 @@ import json
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER
+from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER, DrillOrder
 from kvmha.cluster.state import fence_trials
 from kvmha.features.drill import faults
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Completed
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.stored_json import from_plain
 
 if TYPE_CHECKING:
-    from kvmha.cluster.downtime.drill_records import DrillOrder
     from kvmha.features.drill.context import DrillContext, DrillInputs
-    from kvmha.host import Completed
 
 START_DELAY_S = 15.0
 """Until all nodes do at the same moment what they are told at the same time; logins take their time."""

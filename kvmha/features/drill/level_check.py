@@ -5,29 +5,22 @@ Invariant: the cluster knows of a test before anything is switched, so one that 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.cluster.downtime.drill_records import BROKEN, Breach
-from kvmha.cluster.facts import fence_levels
+from kvmha.cluster.facts import Facts, fence_levels
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError
 from kvmha.features.drill import cluster_watch, effect, evaluation, revert
 from kvmha.features.drill.catalogue import FENCING_TESTS, POWER_CUT, SELF_FENCING
-from kvmha.features.drill.context import DrillStopped
+from kvmha.features.drill.context import DrillContext, DrillStopped
 from kvmha.host import CommandError
-from kvmha.nodes.access import LOGIN_TIMEOUT_S
+from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy import fencing_levels, fencing_proof, level_proofs
+from kvmha.policy.cluster_snapshot import NodeFenceDevice
 from kvmha.policy.level_tests import BEGUN, FAILED, PASSED, LevelTest
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.features.drill.context import DrillContext
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.cluster_snapshot import NodeFenceDevice
 
 FENCING_RULE = "fencing"
 

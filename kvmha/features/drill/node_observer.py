@@ -7,13 +7,12 @@ It runs on every node during a drill. Each observation is a line of JSON, with t
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import disk_places
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.network_links import normalize_address
-from kvmha.policy.replica import dual_primary_mark
+from kvmha.policy.replica import Replica, dual_primary_mark
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.storage.disks import find_written_disks
 from kvmha.storage.places import find_places
@@ -21,10 +20,6 @@ from kvmha.tools import drbd
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.network import ip_address
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.replica import Replica
 
 INTERVAL_S = 0.25
 """Seconds between two looks at processes."""

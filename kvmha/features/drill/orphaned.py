@@ -6,25 +6,20 @@ it so. After hours it may be off because somebody has opened it.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import AT_NODE
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, revert
-from kvmha.host import SIGTERM, CommandError
+from kvmha.host import SIGTERM, CommandError, Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.formats import format_age
 from kvmha.remedy import advise
 from kvmha.tools.linux import processes
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    from kvmha.host import Host
 
 COMMAND_TIMEOUT_S = 90.0
 """For a command of ours to undo what it has begun, such as a move."""

@@ -2,34 +2,29 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.cluster.description import cluster_yaml
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.downtime import write_check
 from kvmha.cluster.downtime.drill_records import NODE, Drill, DrillOrder, Prediction
 from kvmha.cluster.state import cluster_source, node_report, preconditions, service_targets
-from kvmha.cluster.state.cluster_source import ClusterFiles
+from kvmha.cluster.state.cluster_source import ClusterFiles, Source
 from kvmha.cluster.state.guest_identity import read_guest_identity
 from kvmha.errors import UserError, no_such
 from kvmha.features.drill import catalogue, drill_order
 from kvmha.features.drill.cluster_watch import ClusterNames
 from kvmha.features.drill.context import DrillInputs
+from kvmha.features.drill.request import DrillRequest
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import drill_gates
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.drill_gates import Gate
 from kvmha.record import Record
 from kvmha.tools.network import service_clients
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.cluster.state.cluster_source import Source
-    from kvmha.features.drill.request import DrillRequest
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.drill_gates import Gate
 
 
 class Prepared(Record):

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
-from kvmha.cluster.downtime.drill_records import ABORTED, ERROR, PASSED
+from kvmha.cluster.downtime.drill_records import ABORTED, ERROR, PASSED, Outcome, Recovery
 from kvmha.cluster.html import charts
+from kvmha.cluster.html.charts import Span
 from kvmha.cluster.html.rendering import render
 from kvmha.features.drill import catalogue, drill_statistics
 from kvmha.policy import failover_timeline
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.cluster.downtime.drill_records import Outcome, Recovery
-    from kvmha.cluster.html.charts import Span
 
 
 class JunitCase(Record):

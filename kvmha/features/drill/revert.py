@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.cluster.downtime.drill_records import (
     COMMANDS,
@@ -13,6 +13,7 @@ from kvmha.cluster.downtime.drill_records import (
     FENCED,
     LEFT,
     POWER,
+    DrillOrder,
 )
 from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.fence_trials import PowerUnknown
@@ -20,19 +21,12 @@ from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, faults
 from kvmha.features.drill.catalogue import DRAIN, ROLLING_REBOOT
 from kvmha.features.drill.faults.storage import ADJUST
-from kvmha.host import CommandError
-from kvmha.nodes.access import LOGIN_TIMEOUT_S
+from kvmha.host import CommandError, Host
+from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import crm_attribute, crm_mon
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.cluster.downtime.drill_records import DrillOrder
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
 
 CLUSTER_TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 2.0

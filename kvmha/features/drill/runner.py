@@ -6,7 +6,7 @@ killed leaves that to the target's timer and to the next command.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 import kvmha
 from kvmha.cluster.downtime import drill_records, drill_store
@@ -19,6 +19,7 @@ from kvmha.cluster.downtime.drill_records import (
     SURVIVED,
     UNDISTURBED,
     DrillOrder,
+    DrillResult,
     Outcome,
 )
 from kvmha.cluster.downtime.write_check import Writers
@@ -26,20 +27,14 @@ from kvmha.errors import UserError
 from kvmha.features.drill import cluster_watch, effect, evaluation, inject, revert
 from kvmha.features.drill.catalogue import POWER_CUT
 from kvmha.features.drill.context import TICK_S, DrillContext, DrillInputs, DrillStopped
+from kvmha.features.drill.evaluation import Baseline
 from kvmha.features.drill.level_check import LevelCheck
-from kvmha.host import SIGTERM, CommandError
+from kvmha.host import SIGTERM, CommandError, Host
 from kvmha.interruption import InterruptHandler
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.remedy import about
 from kvmha.tools.network.service_clients import Clients
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.cluster.downtime.drill_records import DrillResult
-    from kvmha.features.drill.evaluation import Baseline
-    from kvmha.host import Host
 
 BASELINE_S = 3.0
 """Everybody looks for so long before anything is done: clocks are measured, and a guest that ran twice is seen."""

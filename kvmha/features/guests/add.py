@@ -3,38 +3,31 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Sequence
+from typing import Literal
 
 from kvmha.actions.admission import definition, libvirt_access, node_objections, safety
-from kvmha.actions.command_frame.frame import UnfinishedError
+from kvmha.actions.command_frame.frame import Operation, UnfinishedError
 from kvmha.actions.guest_config import change, libvirt_domains
 from kvmha.actions.guest_config.addition import Addition, add_planned
-from kvmha.actions.guest_config.guest_store import claim_guests, query_cluster
+from kvmha.actions.guest_config.change import GuestChange
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests, query_cluster
 from kvmha.cluster.state import stopped_resources
 from kvmha.errors import UserError
 from kvmha.features.adopt.adopt_parameters import KVMHA_AGENTS as SHELL_AGENTS
-from kvmha.features.adopt.adopt_steps import AdoptError
+from kvmha.features.adopt.adopt_steps import AdoptError, Proof
 from kvmha.features.guests import overview, takeover
+from kvmha.features.guests.takeover import Takeover
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise, join
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.libvirt import libvirt_autostart
-from kvmha.tools.pacemaker.cib import target_role
+from kvmha.tools.libvirt.definitions import KeptDomain
+from kvmha.tools.pacemaker.cib import Document, Resource, target_role
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.features.adopt.adopt_steps import Proof
-    from kvmha.features.guests.takeover import Takeover
-    from kvmha.host import Host
-    from kvmha.tools.libvirt.definitions import KeptDomain
-    from kvmha.tools.pacemaker.cib import Document, Resource
 
 
 class Move(Record):

@@ -7,25 +7,22 @@ from __future__ import annotations
 
 import functools
 import os
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from kvmha.actions.command_frame.frame import UnfinishedError
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.images import catalog, node_copies
 from kvmha.errors import UserError, no_such
-from kvmha.features.guests.live_guest import claim_devices
+from kvmha.features.guests.live_guest import LiveGuest, claim_devices
+from kvmha.host import Host
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, boot_order, disk_elements, drives, parse_tree
 from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.drives import Drive
 from kvmha.tools.domain.next_start import BOOT_ONCE
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.device_changes import LOCKED
-
-if TYPE_CHECKING:
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.live_guest import LiveGuest
-    from kvmha.host import Host
-    from kvmha.tools.domain.drives import Drive
 
 MediumResult = Literal["inserted", "ejected", "unchanged", "waiting"]
 

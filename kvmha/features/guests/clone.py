@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
 
 from kvmha.actions.admission import definition
 from kvmha.actions.guest_config import change, guest_fields, guest_networks, guest_processor, machine_fields
 from kvmha.actions.guest_config.addition import Addition
-from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests
 from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest
 from kvmha.errors import UserError
 from kvmha.features.guests import clone_copy, first_boot
@@ -17,8 +17,9 @@ from kvmha.features.guests.new_login import serve_for_writing
 from kvmha.features.guests.seed import FIELDS, Seed
 from kvmha.features.guests.update_definition import set_sizes
 from kvmha.firmware import paths
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.package_names import advise_install
+from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import openssl
@@ -27,13 +28,6 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.domain.moved_definition import with_networks
 from kvmha.tools.guest_images import guestfs, system_identity, xorriso
 from kvmha.tools.guest_images.system_identity import HOST_KEYS, HOST_NAME, MACHINE_ID, System
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
 
 ADDRESSES = "fixed addresses"
 

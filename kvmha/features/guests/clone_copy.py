@@ -10,7 +10,7 @@ import contextlib
 import functools
 import os
 import shutil
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.actions.admission.libvirt_access import LIBVIRT_URI
 from kvmha.actions.command_frame.progress import Progress
@@ -18,6 +18,7 @@ from kvmha.actions.guest_data.freeze import FrozenGuest
 from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError, advise_again
 from kvmha.features.guests import new_disk
+from kvmha.features.guests.clone_origin import Origin
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
 from kvmha.policy.formats import format_bytes
@@ -29,11 +30,6 @@ from kvmha.tools.libvirt import safeguards
 from kvmha.tools.libvirt.backup import BEGIN_LIMIT, BackupOrder, GuestBackup, scratch_path, socket_path
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_nbd, qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.features.guests.clone_origin import Origin
 
 PREFIX = "kvmha-clone"
 """Of the job's socket and scratch files: kvmha backup takes a job with its own names for a dead one, and ends it."""

@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import functools
 import secrets
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 from kvmha.actions.admission import libvirt_access, limits, safety
 from kvmha.actions.command_frame.guest_watch import RunWatch
 from kvmha.actions.guest_config import change
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_data import freeze
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
@@ -22,18 +23,11 @@ from kvmha.remedy import about, advise
 from kvmha.storage.disks import find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools.domain import parse_identity
-from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.libvirt import LibvirtError, safeguards
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
+from kvmha.tools.libvirt import Libvirt, LibvirtError, safeguards
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import node_status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.actions.guest_config.guest_store import GuestStore
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.libvirt import Libvirt
 
 PAUSE_LIMITS_S = (15, 45, 120)
 """For each attempt, the seconds after which a paused guest goes on whatever happens."""

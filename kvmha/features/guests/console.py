@@ -6,7 +6,7 @@ import contextlib
 import os
 import socket
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.admission.author import find_author
@@ -16,7 +16,7 @@ from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.errors import UserError
 from kvmha.features.guests import console_holder
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Interruptible
 from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
@@ -25,13 +25,8 @@ from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.libvirt.consoles import Screens, console_argv
+from kvmha.tools.pacemaker.cib import Document
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
 
 FOLDER = "/run/kvmha/vnc"
 

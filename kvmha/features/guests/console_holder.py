@@ -5,19 +5,15 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.admission.author import find_author
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy.formats import format_duration
 from kvmha.record import Record, plain
 from kvmha.remedy import about, advise
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
 
 FOLDER = "/run/kvmha/consoles"
 FORMAT = 1

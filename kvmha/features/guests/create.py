@@ -4,29 +4,33 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
 
 from kvmha.actions.admission import definition, safety
 from kvmha.actions.command_frame import unfinished
-from kvmha.actions.command_frame.frame import SAME_COMMAND
+from kvmha.actions.command_frame.frame import SAME_COMMAND, Operation
 from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.guest_config import change, guest_ports, guest_processor, live_description, node_offers
 from kvmha.actions.guest_config.addition import Addition, add_planned
-from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.change import GuestChange
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.actions.images import catalog
+from kvmha.actions.images.formats import DiskFile
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.description import render
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
 from kvmha.features.guests import FOLDER, first_boot, install_media, installation, installer, new_disk, new_guest
+from kvmha.features.guests.new_guest import NewGuest
 from kvmha.features.guests.seed import Seed
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.package_names import advise_install
 from kvmha.policy import boot_choice
+from kvmha.policy.boot_choice import Choice, DiskContent
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.tools import openssl
@@ -36,17 +40,6 @@ from kvmha.tools.guest_images import virt_install, xorriso
 from kvmha.tools.network import bridges
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.actions.images.formats import DiskFile
-    from kvmha.features.guests.new_guest import NewGuest
-    from kvmha.host import Host
-    from kvmha.policy.boot_choice import Choice, DiskContent
 
 PACKAGES = {
     virt_install.PROGRAM: "virtinst",

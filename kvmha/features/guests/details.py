@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config import change
@@ -12,18 +12,13 @@ from kvmha.actions.guest_config.live_description import LIVE_FIELDS
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.state.cluster_source import read_applied_description
 from kvmha.cluster.state.guest_identity import effective_params
-from kvmha.host import CommandError
+from kvmha.features.guests.overview import GuestOverview
+from kvmha.host import CommandError, Host
 from kvmha.record import Record, plain
 from kvmha.tools.domain import DomainXmlError, boot_order, drives, interfaces, parse_tree
+from kvmha.tools.domain.boot_order import Firmware
 from kvmha.tools.libvirt import device_changes
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.features.guests.overview import GuestOverview
-    from kvmha.host import Host
-    from kvmha.tools.domain.boot_order import Firmware
-    from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.pacemaker.cib import Document
 
 
 class ShownInterface(Record):

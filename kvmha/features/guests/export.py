@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.errors import UserError
 from kvmha.features.guests.overview import IN_CLUSTER, domain_name
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.ocf.spec import parse_params
 from kvmha.record import Record
 from kvmha.remedy import about, advise
@@ -24,12 +24,7 @@ from kvmha.tools.kubevirt.manifests import GuestLimits
 from kvmha.tools.kubevirt.parts import to_label
 from kvmha.tools.libvirt.start_objects import SECRETS_FOLDER
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib, Element, Resource
+from kvmha.tools.pacemaker.cib import Cib, Element, Resource
 
 
 class Export(Record):

@@ -10,7 +10,7 @@ import email.mime.multipart
 import email.mime.text
 import hashlib
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping
 
 import yaml
 
@@ -18,18 +18,13 @@ from kvmha.actions.admission.definition import check_encoding
 from kvmha.actions.admission.libvirt_access import LIBVIRT_URI
 from kvmha.cluster.description.yaml_reader import MERGE
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise
 from kvmha.tools.guest_images import xorriso
 from kvmha.tools.libvirt import Libvirt, LibvirtUnreachable, domain_log
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_memory, qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
-
-    from kvmha.host import Host
 
 SEEDS = "/run/kvmha/first-boot"
 """Where seeds are: in memory, as passwords may be in them."""

@@ -9,7 +9,8 @@ import base64
 import contextlib
 import ipaddress
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
 
 import yaml
 
@@ -17,15 +18,10 @@ from kvmha.actions.command_frame.secret_input import read_secret
 from kvmha.actions.guest_config.machine_fields import EXPECTED, not_valid
 from kvmha.errors import UserError, cannot_read
 from kvmha.features.guests import first_boot
+from kvmha.host import Host
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools import openssl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-    from typing import Any
-
-    from kvmha.host import Host
 
 NETWORK_FIELDS = ("address", "gateway", "dns")
 

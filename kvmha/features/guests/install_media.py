@@ -4,28 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING, Any
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
 
 from kvmha.actions.admission import libvirt_access, safety
-from kvmha.actions.guest_config.guest_store import query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.actions.images import catalog, node_copies
 from kvmha.actions.images.add import ImageOrder, add_image
 from kvmha.actions.images.remove import remove_image
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.features.guests.new_guest import NewGuest
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.linux import mountinfo
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.features.guests.new_guest import NewGuest
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib
 
 ROLES = {"iso": "installer", "drivers": "drivers"}
 """By field, in the order of the guest's drives."""

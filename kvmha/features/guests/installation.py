@@ -9,17 +9,19 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import change
-from kvmha.actions.guest_config.guest_store import query_cluster
+from kvmha.actions.guest_config.addition import Addition
+from kvmha.actions.guest_config.guest_store import ChangeOptions, query_cluster
 from kvmha.actions.guest_data.running_guest import RunningGuest
 from kvmha.errors import UserError
 from kvmha.features.guests import cdrom, install_media, power
-from kvmha.host import CommandError, ending_with_us
+from kvmha.features.guests.new_guest import NewGuest
+from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about, advise, with_remedy
@@ -27,14 +29,6 @@ from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.libvirt import guest_events
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.actions.guest_config.addition import Addition
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.new_guest import NewGuest
-    from kvmha.host import Host
 
 FOLDER = "/run/kvmha/installations"
 

@@ -5,14 +5,10 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from typing import TYPE_CHECKING
 
 from kvmha.actions.images import formats
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.tools.guest_images import virt_install
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 # virt-install gives the first virtio, and the second SATA and e1000e, for which its installer has drivers.
 LINUX = "linux2022"

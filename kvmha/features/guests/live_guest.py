@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterator
+from xml.etree.ElementTree import Element
 
 from kvmha.actions.admission import definition, libvirt_access, safety
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.guest_config import change, live_description
-from kvmha.actions.guest_config.guest_store import GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.claims import CONTROL
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise, with_remedy
@@ -18,16 +19,8 @@ from kvmha.tools.domain import addresses, disk_elements, error_policy
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.device_changes import DeviceChanges
 from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, NO_SLOT
+from kvmha.tools.pacemaker.cib import Element as CibElement
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
-    from xml.etree.ElementTree import Element
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element as CibElement
 
 NO_FREE_SLOT = "the running guest has no free PCI slot"
 

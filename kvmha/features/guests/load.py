@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.guest_config import failures
@@ -14,17 +14,11 @@ from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.errors import UserError
-from kvmha.policy.guest_load import GuestCounters, compute_load
+from kvmha.host import Host
+from kvmha.policy.guest_load import GuestCounters, GuestLoad, compute_load
 from kvmha.remedy import about, advise
 from kvmha.tools.libvirt import import_binding
-from kvmha.tools.libvirt.statistics import StatisticsReader
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.guest_load import GuestLoad
-    from kvmha.tools.libvirt.statistics import DomainStatistics
+from kvmha.tools.libvirt.statistics import DomainStatistics, StatisticsReader
 
 # Seconds of a measurement, of that for a list, and for a node's answer on all its guests.
 INTERVAL_S = 3.0

@@ -4,30 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.admission import conflicts
 from kvmha.actions.images import catalog, formats
+from kvmha.actions.images.formats import DiskFile
 from kvmha.actions.pools import held_disks
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.guest_sizes import drbd_resource
 from kvmha.errors import UserError, cannot_read, no_such
-from kvmha.host import CommandError
+from kvmha.features.guests.new_guest import NewGuest
+from kvmha.host import CommandError, Host
 from kvmha.policy.units import GIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import guest_user, layers
-from kvmha.storage.copier import DiskImage, copy_disk
+from kvmha.storage.copier import DiskImage, OnProgress, copy_disk
 from kvmha.tools.drbd import commands
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.actions.images.formats import DiskFile
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.features.guests.new_guest import NewGuest
-    from kvmha.host import Host
-    from kvmha.storage.copier import OnProgress
 
 HEAD_BYTES = 1 << 20
 """How much of a device is zero if nothing is on it: file systems, LVM and partition tables begin in there."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
 from kvmha.actions.guest_config import guest_ports, guest_processor
 from kvmha.actions.guest_config.guest_fields import split_arguments
@@ -13,9 +13,6 @@ from kvmha.features.guests import first_login, seed
 from kvmha.policy import units
 from kvmha.record import Record
 from kvmha.remedy import about, advise
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
 
 REQUIRED = ("memory", "vcpu", "disk", "network")
 

@@ -9,33 +9,26 @@ from __future__ import annotations
 import contextlib
 import functools
 import uuid
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
 
 import yaml
 
 from kvmha.actions.command_frame import unfinished
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.guest_fields import split_arguments
-from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests
 from kvmha.actions.guest_config.machine_fields import OF_LOGIN
 from kvmha.actions.guest_data import overwritten_disks
 from kvmha.errors import UserError
 from kvmha.features.guests.seed import Seed, format_settings
-from kvmha.host import CommandMissing
+from kvmha.host import CommandMissing, Host
 from kvmha.policy import unfinished_work
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
-from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.guest_images import guest_cloud_init, guestfs
+from kvmha.tools.guest_images.guest_cloud_init import CloudInit
 from kvmha.tools.qemu import qemu_nbd
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.host import Host
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.guest_images.guest_cloud_init import CloudInit
 
 SWITCH_OFF = {"runcmd": [["rm", "-r", guest_cloud_init.SEED], ["touch", guest_cloud_init.OFF]]}
 

@@ -7,29 +7,24 @@ from __future__ import annotations
 
 import re
 import secrets
-from typing import TYPE_CHECKING, Literal
+from collections.abc import Collection, Sequence
+from typing import Literal
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import change, guest_ports
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.errors import UserError, no_such
-from kvmha.features.guests.live_guest import NO_FREE_SLOT, claim_devices
-from kvmha.host import CommandError
+from kvmha.features.guests.live_guest import NO_FREE_SLOT, LiveGuest, claim_devices
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import vlan_bridges
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, find_attribute, interfaces
+from kvmha.tools.domain.interfaces import Interface, Port
 from kvmha.tools.domain.new_machine import MAC_PREFIX
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.network import bridges
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.live_guest import LiveGuest
-    from kvmha.host import Host
-    from kvmha.tools.domain.interfaces import Interface, Port
 
 InterfaceResult = Literal["added", "changed", "removed", "unchanged", "waiting"]
 

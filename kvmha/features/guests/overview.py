@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Literal, cast
+from collections.abc import Mapping
+from typing import Literal, cast
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access
@@ -12,20 +13,16 @@ from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.cluster_source import read_text_file
 from kvmha.features.guests.run_states import gather_run_states
+from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.run_state import RunState
 from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.domain import graphics_passwords, next_start
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
-    from kvmha.policy.run_state import RunState
-    from kvmha.tools.pacemaker.cib import Resource
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.pacemaker.cib import Resource
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 LIBVIRT_TIMEOUT_S = 5.0
 

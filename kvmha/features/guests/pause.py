@@ -5,17 +5,17 @@ Invariant: a pause never makes the cluster restart the guest, and no guest is re
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from kvmha.actions.admission import libvirt_access, safety
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.guest_config.change import find_guest
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data.guest_shutdown import RESUMABLE
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.errors import UserError
 from kvmha.features.guests.run_states import gather_run_states
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import relayed_messages
 from kvmha.policy import guest_state, run_state
 from kvmha.policy.claims import CONTROL
@@ -23,10 +23,6 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.host import Host
 
 
 class PauseChange(Record):

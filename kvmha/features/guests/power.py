@@ -7,41 +7,47 @@ its monitors by then, so the guest's end is no failure, and its agent still prov
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import Final, Literal
 
 from kvmha.actions.admission import room_check, safety
 from kvmha.actions.command_frame import guest_watch, unfinished
-from kvmha.actions.command_frame.frame import UnfinishedError, operate
+from kvmha.actions.command_frame.frame import Operation, UnfinishedError, operate
 from kvmha.actions.guest_config import failures, lost_configurations
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.actions.guest_config.change import find_guest, read_definitions
-from kvmha.actions.guest_config.guest_store import START_TIMEOUT_S, claim_guests, query_cluster
+from kvmha.actions.guest_config.guest_store import (
+    START_TIMEOUT_S,
+    ChangeOptions,
+    GuestStore,
+    claim_guests,
+    query_cluster,
+)
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, advise_power_cut
 from kvmha.actions.guest_data.running_guest import SHUTDOWN, RunningGuest
 from kvmha.actions.pools import waiting_writes
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.lock import HeldError
-from kvmha.policy.claims import CONTROL, MIGRATE, STOP
+from kvmha.policy.claims import CONTROL, MIGRATE, STOP, ClaimKind
+from kvmha.policy.cluster_snapshot import Resource
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.storage import left_disks
 from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate, rest
-from kvmha.tools.pacemaker.cib import guest_definitions, guest_order, kept_stopped, move_constraint, target_role
+from kvmha.tools.pacemaker.cib import (
+    Document,
+    Element,
+    guest_definitions,
+    guest_order,
+    kept_stopped,
+    move_constraint,
+    target_role,
+)
+from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.host import Host
-    from kvmha.policy.claims import ClaimKind
-    from kvmha.policy.cluster_snapshot import Resource
-    from kvmha.tools.pacemaker.cib import Document, Element
-    from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
 STOPPING: Final = "Stopping"
 MIGRATING: Final = "Migrating"

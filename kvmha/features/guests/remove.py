@@ -6,39 +6,31 @@ Those of pools begin their seven days, after which kvmha pool prune deletes them
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import unfinished
-from kvmha.actions.command_frame.frame import UnfinishedError, operate
+from kvmha.actions.command_frame.frame import Operation, UnfinishedError, operate
 from kvmha.actions.guest_config import failures, live_description, resource_change
 from kvmha.actions.guest_config.change import find_guest, read_definitions
-from kvmha.actions.guest_config.guest_store import claim_guests, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests, query_cluster
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, advise_power_cut
 from kvmha.actions.pools import waiting_writes
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description import stored_description
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.features.guests import FOLDER, overview
+from kvmha.host import Host
 from kvmha.policy import firmware_copies, service_check
 from kvmha.policy.pool_users import is_named
+from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import graphics_passwords, parse_identity
 from kvmha.tools.pacemaker import cib, crm_resource
-from kvmha.tools.pacemaker.cib import disk_records, kept_stopped, own_properties, pool_disks, target_role
+from kvmha.tools.pacemaker.cib import Element, disk_records, kept_stopped, own_properties, pool_disks, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Element
-
 
 IDLE_TIMEOUT_S = 600.0
 """Seconds for the cluster to stop a guest: its own timeout may be long."""

@@ -9,25 +9,29 @@ from __future__ import annotations
 import functools
 import re
 import shlex
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable, Iterator
+from typing import Protocol
 
 from kvmha.actions.admission import definition, node_objections, safety
 from kvmha.actions.command_frame import unfinished
 from kvmha.actions.command_frame.unfinished import RENAMES
 from kvmha.actions.guest_config import renamed_definition, resource_change
 from kvmha.actions.guest_config.change import find_guest, read_definitions
-from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
+from kvmha.host import Host
 from kvmha.policy import backup_records, firmware_copies, service_check
 from kvmha.policy.unfinished_work import RENAME
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import (
+    Document,
+    Element,
     editor,
     move_constraint,
     node_status,
@@ -38,13 +42,6 @@ from kvmha.tools.pacemaker.cib import (
     undo_snapshots,
 )
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document, Element
 
 LONGEST_NAME = 200
 """libvirt and the agent make names of files of it."""

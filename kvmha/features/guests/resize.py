@@ -7,20 +7,14 @@ them too. Nothing is taken from a running guest: its system would have to agree.
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping
 
 from kvmha.actions.admission import libvirt_access
-from kvmha.host import CommandError
+from kvmha.actions.guest_config.guest_store import ChangeOptions
+from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
-from kvmha.tools.domain.sizes import parse_room
+from kvmha.tools.domain.sizes import Room, parse_room
 from kvmha.tools.libvirt import resize
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.host import Host
-    from kvmha.tools.domain.sizes import Room
 
 BLOCK_MIB = 128
 """Linux takes memory in blocks of this size, and ignores a module that does not fill them."""

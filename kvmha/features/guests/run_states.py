@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.status.guest_waits import query_wait
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.guest_processes import query_status
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.cluster.state.resources import find_failed_migrations
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import run_state
 from kvmha.policy.cluster_snapshot import REDUCED
+from kvmha.policy.run_state import RunState
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_order, node_status
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.run_state import RunState
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
 def gather_run_states(

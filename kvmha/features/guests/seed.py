@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
 
 import yaml
 
 from kvmha.actions.guest_config.machine_fields import OF_LOGIN
 from kvmha.errors import UserError
 from kvmha.features.guests import first_boot, first_login
+from kvmha.host import Host
 from kvmha.remedy import about
 from kvmha.tools.domain import interfaces
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from kvmha.host import Host
 
 FIELDS = ("user-data", "network-config", *OF_LOGIN)
 

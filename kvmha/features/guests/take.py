@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_config import change, libvirt_domains
-from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.errors import UserError
 from kvmha.features.guests.undo import list_revisions
-from kvmha.features.guests.update_definition import store_definition
+from kvmha.features.guests.update_definition import Update, store_definition
+from kvmha.host import Host
 from kvmha.policy.claims import CONTROL
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import differences
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.features.guests.update_definition import Update
-    from kvmha.host import Host
-    from kvmha.tools.libvirt.definitions import KeptDomain
+from kvmha.tools.libvirt.definitions import KeptDomain
 
 
 def take_definition(host: Host, name: str, options: ChangeOptions) -> Update:

@@ -7,33 +7,28 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping
 
 from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission.author import Author
 from kvmha.actions.guest_config import libvirt_domains
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError, cannot_write
 from kvmha.features.adopt import adopt_plan, adopt_steps, adopt_utilization
 from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
-from kvmha.host import CommandError
+from kvmha.features.adopt.adopt_steps import Proof
+from kvmha.host import CommandError, Host
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
+from kvmha.tools.pacemaker.cib import Element, Resource
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from kvmha.actions.admission.author import Author
-    from kvmha.features.adopt.adopt_steps import Proof
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element, Resource
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 DIRECTION = "definition"
 """Marks the maintenance of a resource whose definition moves; the other directions are those of adopt_plan."""

@@ -2,32 +2,25 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Mapping
 
 from kvmha.actions.admission import conflicts, safety
 from kvmha.actions.guest_config import change, old_configurations, renamed_definition
-from kvmha.actions.guest_config.guest_store import claim_guests, open_history, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests, open_history, query_cluster
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.features.guests import overview
-from kvmha.features.guests.update_definition import store_definition
+from kvmha.features.guests.update_definition import Update, store_definition
+from kvmha.host import Host
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import definition_copies
+from kvmha.storage.definition_copies import NodeCopy
 from kvmha.tools.domain import boot_order, graphics_passwords, moved_definition
 from kvmha.tools.pacemaker import cib, guest_definitions
-from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.update_definition import Update
-    from kvmha.host import Host
-    from kvmha.storage.definition_copies import NodeCopy
-    from kvmha.tools.pacemaker.cib import Document, Element
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.pacemaker.cib import Document, Element, own_properties
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 
 class Restoration(Record):

@@ -5,30 +5,24 @@ from __future__ import annotations
 import itertools
 import os
 import shlex
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.actions.admission import definition, safety
-from kvmha.actions.command_frame.frame import SAME_COMMAND
+from kvmha.actions.command_frame.frame import SAME_COMMAND, Operation
 from kvmha.actions.guest_config import change, guest_processor
-from kvmha.actions.guest_config.guest_store import claim_guests, query_cluster
+from kvmha.actions.guest_config.change import GuestChange
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests, query_cluster
 from kvmha.actions.guest_config.machine_fields import OF_LOGIN, join_units, parse_memory, parse_vcpus
 from kvmha.errors import UNCHANGED, UserError
 from kvmha.features.guests import FOLDER, new_login, overview, resize
+from kvmha.features.guests.overview import GuestOverview
+from kvmha.host import Host
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, boot_order, differences, editor, sizes
 from kvmha.tools.guest_images import virt_xml
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.features.guests.overview import GuestOverview
-    from kvmha.host import Host
 
 SIZES = {"memory": (parse_memory, sizes.set_memory), "vcpu": (parse_vcpus, sizes.set_vcpus)}
 """Fields of a guest that are in its definition: how each is read, and how it is written there."""

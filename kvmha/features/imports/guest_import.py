@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.actions.admission import definition
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.guest_config import arrival_files, change, guest_fields, guest_processor, node_offers
 from kvmha.actions.guest_config.addition import Addition
 from kvmha.actions.guest_config.guest_networks import parse_networks
-from kvmha.actions.guest_config.guest_store import GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.actions.guest_config.pool_guest import refuse_known_guest
 from kvmha.actions.images import examination
 from kvmha.actions.sandbox import copy_group
@@ -19,13 +19,14 @@ from kvmha.errors import UserError
 from kvmha.features.imports import node_fit, source_disks, sources, trial_boot
 from kvmha.features.imports.imported_disks import ImportedGuest
 from kvmha.features.imports.processor_fit import fit_processor
+from kvmha.features.imports.sources import Source
 from kvmha.firmware.paths import NVRAM
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.package_names import advise_install
 from kvmha.policy import boot_choice, vmware_devices
 from kvmha.policy.backup_records import ProofRecord
-from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, CardOrder, Choice
-from kvmha.policy.foreign_machine import SourceError, not_valid, printable
+from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, CardOrder, Choice, DiskContent, EfiLoader
+from kvmha.policy.foreign_machine import Machine, SourceError, not_valid, printable
 from kvmha.policy.secret_names import hide_logins
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
@@ -34,16 +35,6 @@ from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.proxmox import firmware_volumes
 from kvmha.tools.qemu import qemu_img, uefi_variables
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.imports.sources import Source
-    from kvmha.host import Host
-    from kvmha.policy.boot_choice import DiskContent, EfiLoader
-    from kvmha.policy.foreign_machine import Machine
 
 OWN_FIELDS = ("pool", "network", "boot", "firmware", "interfaces", *guest_processor.FIELDS)
 

@@ -6,39 +6,33 @@ origin says anything else is deleted, and made again.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import os
 import tempfile
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
 
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.command_frame.progress import Progress
+from kvmha.actions.guest_config.addition import Addition
+from kvmha.actions.guest_config.change import GuestChange
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest
 from kvmha.actions.images import examination
 from kvmha.features.imports import source_disks
-from kvmha.host import CommandError, ending_with_us
+from kvmha.features.imports.source_disks import SourceDisk
+from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.policy.foreign_machine import printable
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.pools import FULL_PERCENT, MADE, MAKING
+from kvmha.policy.pools import FULL_PERCENT, MADE, MAKING, PoolDisk
 from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.storage import copier, layers
 from kvmha.tools.domain import new_machine
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.guest_images import virt_v2v
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    import contextlib
-    from collections.abc import Callable, Mapping, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.addition import Addition
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import GuestStore
-    from kvmha.features.imports.source_disks import SourceDisk
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.qemu.qemu_block import BlockAccess
+from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.qemu.qemu_block import BlockAccess
 
 WORK = "import"
 CONVERTING = "converting"

@@ -3,23 +3,18 @@
 from __future__ import annotations
 
 import uuid
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.actions.admission import definition, libvirt_access
 from kvmha.actions.guest_config import guest_ports, guest_processor
-from kvmha.policy.foreign_machine import SourceError, connect_cards
+from kvmha.actions.guest_config.guest_store import GuestStore
+from kvmha.host import Host
+from kvmha.policy.foreign_machine import Card, Machine, SourceError, connect_cards
 from kvmha.policy.offered_devices import fit_devices
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.network import bridges, guest_networks
 from kvmha.tools.qemu import qemu_devices
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.actions.guest_config.guest_store import GuestStore
-    from kvmha.host import Host
-    from kvmha.policy.foreign_machine import Card, Machine
 
 TAGS_ON_LINUX_BRIDGES = 11_000_000
 """The first libvirt that sets the VLANs of a card on a bridge which is not Open vSwitch's."""

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
-from kvmha.actions.guest_config.guest_processor import OF_NEW_GUEST
+from kvmha.actions.guest_config.guest_processor import OF_NEW_GUEST, GuestNodes
 from kvmha.policy import cluster_processor
 from kvmha.policy.cluster_processor import describe_cpu, describe_lacks
+from kvmha.policy.foreign_machine import Machine
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.imported_definition import name_machine_type
 from kvmha.tools.domain.processor import parse_cpu, set_cpu
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.actions.guest_config.guest_processor import GuestNodes
-    from kvmha.policy.foreign_machine import Machine
 
 
 def fit_processor(

@@ -7,22 +7,19 @@ from __future__ import annotations
 
 import posixpath
 import tempfile
-from typing import TYPE_CHECKING, Any
+from collections.abc import Mapping
+from typing import Any
 
 from kvmha.actions.images import examination
 from kvmha.actions.images.examination import HEAD, about, run_tool
+from kvmha.features.imports.source_files import Folder, SourceFile
+from kvmha.host import Host
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
 from kvmha.storage.copier import Piece
 from kvmha.tools.qemu import qemu_block, qemu_img
 from kvmha.tools.vmware import vmdk
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.features.imports.source_files import Folder, SourceFile
-    from kvmha.host import Host
 
 MOST_FIRMWARE = 256 << 20
 

@@ -17,9 +17,10 @@ import tarfile
 import tempfile
 import unicodedata
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
+from typing import IO, Any
 
-from kvmha.host import CommandError, ending_with_us
+from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.package_names import advise_install
 from kvmha.policy.foreign_machine import SourceError
@@ -30,12 +31,6 @@ from kvmha.tools import ssh
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_nbd
 from kvmha.tools.vmware import vmdk
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from typing import IO, Any
-
-    from kvmha.host import Host
 
 BLOCK = 1 << 20
 

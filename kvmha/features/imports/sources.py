@@ -7,25 +7,19 @@ import hashlib
 import os
 import posixpath
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 from urllib.parse import unquote
 
 from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.images.examination import HEAD, about
 from kvmha.features.imports import source_disks, source_files
 from kvmha.features.imports.source_disks import SourceDisk
-from kvmha.features.imports.source_files import Archive, LocalFolder, OtherHost, RemoteFolder
-from kvmha.policy.foreign_machine import SourceError, parse_boolean, with_targets
+from kvmha.features.imports.source_files import Archive, Folder, LocalFolder, OtherHost, RemoteFolder, SourceFile
+from kvmha.host import Host
+from kvmha.policy.foreign_machine import Drive, Machine, SourceError, parse_boolean, with_targets
 from kvmha.policy.formats import format_bytes, format_list
 from kvmha.tools.proxmox import commands, conf_file, guest_conf
 from kvmha.tools.vmware import ovf, vmx
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.imports.source_files import Folder, SourceFile
-    from kvmha.host import Host
-    from kvmha.policy.foreign_machine import Drive, Machine
 
 PROXMOX = "Proxmox"
 VMWARE = "VMware"

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
+from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.sandbox import copy_group
-from kvmha.actions.sandbox.copy_group import TRY, CopyGroup
+from kvmha.actions.sandbox.copy_group import TRY, CopyGroup, GuestCopy
 from kvmha.actions.sandbox.copy_watch import CopyWatch
+from kvmha.features.imports.imported_disks import ImportedGuest
+from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.stored_backups import Backup
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.sandbox.copy_group import GuestCopy
-    from kvmha.features.imports.imported_disks import ImportedGuest
-    from kvmha.policy.backup_records import ProofRecord
 
 
 def plan_copy(guest: ImportedGuest, planned: GuestChange, xml: str, files: Mapping[str, bytes]) -> GuestCopy:

@@ -5,23 +5,18 @@ All times are seconds since the epoch, on the clock of the node that has read th
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from kvmha.cluster.downtime import outage_history
 from kvmha.cluster.downtime.drill_records import BEGINS, Recovery
 from kvmha.features.incidents.store import IncidentMoment
 from kvmha.policy import action_times, protection, recovery_savings, stopped_resources
-from kvmha.policy.cluster_snapshot import ADDRESS, GUEST
+from kvmha.policy.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Resource
 from kvmha.policy.formats import format_count, format_first, format_list
 from kvmha.policy.timing import exact_time
 from kvmha.record import Record
 from kvmha.tools.systemd import cluster_log
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-    from kvmha.tools.systemd.cluster_log import ClusterEvent, LogLine
+from kvmha.tools.systemd.cluster_log import ClusterEvent, LogLine
 
 TROUBLE = (cluster_log.FENCING_CONFIRMED, cluster_log.FENCING_FAILED, cluster_log.OPERATION_FAILED)
 """What makes an incident."""

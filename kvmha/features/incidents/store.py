@@ -6,20 +6,19 @@ The coordinator writes a report and gives it to all nodes that are online, so th
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Literal
 
 from kvmha.cluster.downtime.drill_records import Recovery
 from kvmha.errors import UserError
 from kvmha.policy.protection import ProtectionPoint
+from kvmha.policy.protection.records import Level
 from kvmha.record import MESSAGE_AS_SAID, Record, plain
 from kvmha.remedy import about, advise
 from kvmha.stored_json import WrongJson, from_plain
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
     from kvmha.host import Host
-    from kvmha.policy.protection.records import Level
 
 FOLDERS = ("/var/lib/kvmha/incidents", "/run/kvmha/incidents")
 """The second one is in memory: it is used where nothing can be written to the first, as on a full disk."""

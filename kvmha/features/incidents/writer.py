@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha import alert, dates
 from kvmha.actions.status.cluster_status import gather_status
@@ -19,23 +19,18 @@ from kvmha.errors import UserError
 from kvmha.features.incidents import analysis, page, store
 from kvmha.features.incidents.analysis import Evidence
 from kvmha.features.incidents.store import Incident
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import journals, own_name
 from kvmha.nodes.access import NodeAccess
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import WELL
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import cluster_log
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-    from kvmha.tools.systemd.cluster_log import ClusterEvent
+from kvmha.tools.systemd.cluster_log import ClusterEvent
 
 DELAY_S = 120.0
 """From the trouble to its report: most guests are back by then."""

@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.features.metrics.samples import Samples
-from kvmha.host import CommandFailed
+from kvmha.host import CommandFailed, Host
 from kvmha.nodes import own_name
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.secret_names import is_secret
 from kvmha.resources.drbd import split_brain_mark
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
+from kvmha.tools.corosync.corosync_cfgtool import LinkStatus
+from kvmha.tools.corosync.corosync_quorumtool import Votes
 from kvmha.tools.drbd import statistics
 from kvmha.tools.fencing import sbd
 from kvmha.tools.pacemaker import cib, crm_mon, crm_mon_report
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.tools.corosync.corosync_cfgtool import LinkStatus
-    from kvmha.tools.corosync.corosync_quorumtool import Votes
-    from kvmha.tools.pacemaker.cib import Cib
-    from kvmha.tools.pacemaker.crm_mon_report import Report
+from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.crm_mon_report import Report
 
 TIMEOUT_S = 3.0
 

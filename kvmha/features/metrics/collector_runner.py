@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import functools
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 import kvmha
 from kvmha.cluster.description import site_yaml
@@ -19,16 +19,11 @@ from kvmha.features.metrics.guest_collectors import HistoryCollector, LibvirtCol
 from kvmha.features.metrics.protection_collector import ProtectionCollector
 from kvmha.features.metrics.samples import Samples
 from kvmha.features.metrics.shared_answer import SharedAnswer
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.tools.libvirt import LibvirtError, import_binding
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.host import Host
-
-    Collector = Callable[[Host, Samples], None]
+Collector = Callable[[Host, Samples], None]
 
 COLLECTOR_LIMIT_S = 3.0
 """Seconds that a collector has. Prometheus waits 10 s for an answer by default."""

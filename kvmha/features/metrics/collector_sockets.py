@@ -11,18 +11,13 @@ import os
 import socket
 import socketserver
 import threading
+from collections.abc import Callable
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
-from kvmha.features.metrics.pages import METRICS, STATUS
+from kvmha.features.metrics.pages import METRICS, STATUS, Pages
+from kvmha.host import Host
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.metrics.pages import Pages
-    from kvmha.host import Host
 
 TIMEOUT_S = 120.0
 """Seconds for a page; the status page waits for a cluster that does not answer."""

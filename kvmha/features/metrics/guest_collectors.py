@@ -4,25 +4,19 @@ from __future__ import annotations
 
 import functools
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.cluster.downtime import drill_store, outage_history
-from kvmha.host import CommandError
+from kvmha.features.metrics.samples import Samples
+from kvmha.host import CommandError, Host
 from kvmha.policy.histogram import OUTAGE_BOUNDS_S, make_histogram
 from kvmha.policy.migration_prediction import RESULTS
+from kvmha.policy.recovery_objectives import MeasuredRecovery
 from kvmha.resources.virtual_domain import migration_checks, migration_totals, started_domains
 from kvmha.resources.virtual_domain.migration_totals import MigrationTotals
 from kvmha.tools.libvirt import STATES, LibvirtSilent
-from kvmha.tools.libvirt.statistics import StatisticsReader
+from kvmha.tools.libvirt.statistics import DomainStatistics, StatisticsReader
 from kvmha.tools.linux import proc_net
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.features.metrics.samples import Samples
-    from kvmha.host import Host
-    from kvmha.policy.recovery_objectives import MeasuredRecovery
-    from kvmha.tools.libvirt.statistics import DomainStatistics
 
 URI = "qemu:///system"
 TIMEOUT_S = 2.5

@@ -4,20 +4,15 @@ from __future__ import annotations
 
 import functools
 import sys
+from collections.abc import Callable, Mapping
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.metrics.shared_answer import SharedAnswer
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.host import Host
-
-    Pages = Mapping[str, Callable[[], tuple[int, str]]]
-    """By name, what returns a page's HTTP status and its text."""
+Pages = Mapping[str, Callable[[], tuple[int, str]]]
+"""By name, what returns a page's HTTP status and its text."""
 
 METRICS = "metrics"
 STATUS = "status"

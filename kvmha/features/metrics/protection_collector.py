@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.status.cluster_status import SchedulerAnswers, gather_status
 from kvmha.cluster.state import cluster_source
 from kvmha.features.metrics.cluster_collectors import add_constraints
 from kvmha.features.metrics.samples import Samples
 from kvmha.features.metrics.site_collector import add_site
+from kvmha.host import Host
 from kvmha.policy import (
     backup_plan,
     backup_upkeep,
@@ -20,21 +21,15 @@ from kvmha.policy import (
     server_room_losses,
     stopped_resources,
 )
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.placement import PlacementCluster
 from kvmha.policy.placement.host_fit import MEMORY
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
+from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionStatus
+from kvmha.policy.recovery_objectives import MeasuredRecovery
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.placement import PlacementCluster
-    from kvmha.policy.protection import ProtectionStatus
-    from kvmha.policy.recovery_objectives import MeasuredRecovery
 
 LEVELS = {WELL: 0, REDUCED: 1, BAD: 2, UNKNOWN: 3}
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
+from typing import Any, Union
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -10,11 +11,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from kvmha.features.metrics.table import BY_NAME, COUNTER, HISTOGRAM
 from kvmha.policy.histogram import Histogram
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from typing import Any, Union
-
-    Values = dict[tuple[str, ...], Union[float, Histogram]]
+Values = dict[tuple[str, ...], Union[float, Histogram]]
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 

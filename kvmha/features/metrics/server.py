@@ -5,24 +5,19 @@ from __future__ import annotations
 import errno
 import socket
 import socketserver
+from collections.abc import Callable
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.cluster.description.host_network import EXPORTER_PORT
 from kvmha.errors import UserError
-from kvmha.features.metrics.pages import METRICS, STATUS
+from kvmha.features.metrics.pages import METRICS, STATUS, Pages
 from kvmha.features.metrics.samples import CONTENT_TYPE
+from kvmha.host import Host
 from kvmha.nodes import find_own_section
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-    from typing import Any
-
-    from kvmha.features.metrics.pages import Pages
-    from kvmha.host import Host
 
 TEXT = "text/plain; charset=utf-8"
 

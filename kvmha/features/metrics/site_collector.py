@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.status import second_site
+from kvmha.features.metrics.samples import Samples
+from kvmha.host import Host
 from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
-
-if TYPE_CHECKING:
-    from kvmha.features.metrics.samples import Samples
-    from kvmha.host import Host
-    from kvmha.policy.site_status import SiteStatus
+from kvmha.policy.site_status import SiteStatus
 
 
 def collect_machine(host: Host, samples: Samples) -> None:

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.features.metrics.samples import Samples
+from kvmha.host import Host
 from kvmha.tools import nut
-
-if TYPE_CHECKING:
-    from kvmha.features.metrics.samples import Samples
-    from kvmha.host import Host
 
 TIMEOUT_S = 2.0
 

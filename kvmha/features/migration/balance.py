@@ -9,14 +9,22 @@ from __future__ import annotations
 
 import contextlib
 import json
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster.state import update_record
 from kvmha.errors import UserError
-from kvmha.features.migration.context import MigrationContext
-from kvmha.features.migration.migrate import plan_migration, predict_planned, run_migration
+from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.migrate import (
+    MigrationResult,
+    PlannedMigration,
+    plan_migration,
+    predict_planned,
+    run_migration,
+)
+from kvmha.features.migration.supervision import Reporter
+from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.nodes.parallel import run_parallel
 from kvmha.nodes.readiness import query_readiness
@@ -25,7 +33,7 @@ from kvmha.policy.balance import Move, NodeLoad, RunningGuest, Situation
 from kvmha.policy.claims import MIGRATE
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_duration
-from kvmha.policy.guest_performance import measure_performance
+from kvmha.policy.guest_performance import PerformanceCounters, measure_performance
 from kvmha.policy.migration_preflight import BACKUP
 from kvmha.record import plain
 from kvmha.remedy import about, advise, join, with_remedy, without_subject
@@ -33,15 +41,6 @@ from kvmha.stored_json import from_plain
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status, own_properties
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.features.migration.context import GuestResource
-    from kvmha.features.migration.migrate import MigrationResult, PlannedMigration
-    from kvmha.features.migration.supervision import Reporter
-    from kvmha.host import Host
-    from kvmha.policy.guest_performance import PerformanceCounters
 
 PROPERTY = "kvmha-balance"
 """The property with the earlier moves, and the id of its block."""

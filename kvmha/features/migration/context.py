@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.actions.guest_config.blocked_guest import find_source
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf.spec import parse_params
@@ -23,12 +23,7 @@ from kvmha.tools.linux import proc_stat
 from kvmha.tools.pacemaker import cib, crm_mon, guest_definitions
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 CONTAINER_AGENTS = ("ocf:heartbeat:podman", "ocf:heartbeat:docker")
 

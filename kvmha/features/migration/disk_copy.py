@@ -9,29 +9,23 @@ when the cluster starts it, or by the next command, from the state file that is 
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import dates
 from kvmha.actions.command_frame import guest_watch
 from kvmha.errors import UserError
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible
-from kvmha.policy.disk_copy_plan import DiskCopyPlan
+from kvmha.policy.disk_copy_plan import DiskCopyPlan, DiskFile
 from kvmha.policy.formats import format_bytes
 from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import disk_copy_state
-from kvmha.tools.libvirt import CopyCancelled, LibvirtError
+from kvmha.resources.virtual_domain.disk_copy_state import DiskCopyState
+from kvmha.tools.libvirt import CopyCancelled, CopyResult, LibvirtError
 from kvmha.tools.linux import stat
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import move_constraint
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.policy.disk_copy_plan import DiskFile
-    from kvmha.resources.virtual_domain.disk_copy_state import DiskCopyState
-    from kvmha.tools.libvirt import CopyResult
 
 HOLD_S = 300.0
 """Seconds after which the guest starts again on its source if the command has died."""

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import storage_report
 from kvmha.actions.replication.storage_report import StorageCheck
+from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.migrate import MigrationResult, PlannedMigration
+from kvmha.host import Host
 from kvmha.tools.block import fio
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.features.migration.migrate import MigrationResult, PlannedMigration
-    from kvmha.host import Host
 
 
 def measure_source(context: MigrationContext, plan: PlannedMigration) -> list[StorageCheck]:

@@ -4,39 +4,32 @@ from __future__ import annotations
 
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, decision_journal
 from kvmha.actions.pools import replica_doubts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.state.missing_needs import SshView, find_missing, list_needs
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandTimeout
+from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.policy import disk_copy_plan, disk_places
 from kvmha.policy.cluster_snapshot import parse_score
-from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
+from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskCopyPlan, DiskFile
 from kvmha.policy.failover import UP_TO_DATE_SCORE
+from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.migration_preflight import DrbdDisk
 from kvmha.remedy import about
 from kvmha.storage.disks import find_disks
 from kvmha.storage.places import read_places_within
 from kvmha.tools import drbd
 from kvmha.tools.domain import DomainXmlError
-from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.disks import Disk, parse_disks
 from kvmha.tools.domain.start_needs import StartNeeds, parse_start_needs
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.linux import stat
 from kvmha.tools.pacemaker.cib import disk_records
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping
-
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.host import Host
-    from kvmha.policy.disk_copy_plan import DiskCopyPlan
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.tools.domain.disks import Disk
 
 MISSING_FILES_TIMEOUT_S = 10.0
 """Seconds to check whether files exist; one on storage that hangs takes all of them."""

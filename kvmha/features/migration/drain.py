@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
 
 from kvmha import decision_journal, running_command
 from kvmha.actions.command_frame import claims
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.command_frame.progress import say_nothing
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
 from kvmha.actions.pools import waiting_writes
@@ -17,34 +18,23 @@ from kvmha.cluster.state import update_record
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.errors import UserError, advise_again
 from kvmha.features.migration import disks, placement_check
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight
-from kvmha.features.migration.supervision import abort_moves, clean_up, forget_migrations, wait_for_moves
-from kvmha.host import CommandError
+from kvmha.features.migration.supervision import Reporter, abort_moves, clean_up, forget_migrations, wait_for_moves
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Interruptible, Undisturbed
 from kvmha.policy import drain_plan, migration_devices
 from kvmha.policy.claims import CHANGE, CONTROL, DRAIN
-from kvmha.policy.drain_plan import DrainGuest, DrainTarget
-from kvmha.policy.migration_preflight import judge_migration
+from kvmha.policy.drain_plan import DrainGuest, DrainPlan, DrainTarget
+from kvmha.policy.migration_prediction import MigrationPrediction
+from kvmha.policy.migration_preflight import PreflightContext, judge_migration
 from kvmha.policy.replica import INCONSISTENT, Replica
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_resource
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-    from typing import Any
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.features.migration.context import GuestResource
-    from kvmha.features.migration.supervision import Reporter
-    from kvmha.host import Host
-    from kvmha.policy.drain_plan import DrainPlan
-    from kvmha.policy.migration_prediction import MigrationPrediction
-    from kvmha.policy.migration_preflight import PreflightContext
 
 DEFAULT_PARALLEL_MOVES = 2
 """Moves at a time where the cluster's migration-limit says nothing."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.host import CommandError
 from kvmha.policy import guest_performance
 from kvmha.policy.secret_names import hide_addresses
@@ -12,10 +12,6 @@ from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import service_probe
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.features.migration.pacemaker_move import PacemakerMove
 
 SCRIPT_TIMEOUT_S = 30.0
 

@@ -2,32 +2,29 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
+from kvmha.actions.replication.storage_report import StorageCheck
 from kvmha.errors import UserError
 from kvmha.features.migration import disk_report
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.migration.disk_copy import DiskCopyError, recover_disk_copy
 from kvmha.features.migration.migrate import (
+    MigrationResult,
+    PlannedMigration,
     plan_migration,
     plan_shutdown,
     predict_planned,
     recover_failed_move,
     run_migration,
 )
+from kvmha.features.migration.supervision import Reporter
+from kvmha.host import Host
 from kvmha.policy.claims import MIGRATE
+from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.record import Record
 from kvmha.remedy import about, advise
-
-if TYPE_CHECKING:
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.replication.storage_report import StorageCheck
-    from kvmha.features.migration.context import GuestResource
-    from kvmha.features.migration.migrate import MigrationResult, PlannedMigration
-    from kvmha.features.migration.supervision import Reporter
-    from kvmha.host import Host
-    from kvmha.policy.migration_prediction import MigrationPrediction
 
 FAILED = 1
 INTERRUPTED = 130

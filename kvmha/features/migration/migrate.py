@@ -2,31 +2,26 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha import decision_journal
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
 from kvmha.actions.pools import waiting_writes
 from kvmha.errors import UserError
 from kvmha.features.migration import disks, guest_check, placement_check
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.migration.disk_copy import DiskCopy
+from kvmha.features.migration.guest_check import CheckResult
 from kvmha.features.migration.pacemaker_move import MOVED, PacemakerMove
 from kvmha.features.migration.prediction import measure_dirty_mib_s, predict_for_guest
 from kvmha.features.migration.preflight import choose_target
-from kvmha.features.migration.supervision import run_move
+from kvmha.features.migration.supervision import Reporter, run_move
 from kvmha.interruption import Undisturbed
 from kvmha.policy import migration_devices, migration_preflight
+from kvmha.policy.disk_copy_plan import DiskCopyPlan
+from kvmha.policy.migration_prediction import MigrationPrediction
+from kvmha.policy.migration_preflight import Preflight, PreflightContext
 from kvmha.record import Record
 from kvmha.remedy import about, join
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.features.migration.guest_check import CheckResult
-    from kvmha.features.migration.supervision import Reporter
-    from kvmha.policy.disk_copy_plan import DiskCopyPlan
-    from kvmha.policy.migration_prediction import MigrationPrediction
-    from kvmha.policy.migration_preflight import Preflight, PreflightContext
 
 
 class PlannedMigration(Record):

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.errors import UserError
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight, record_preflight
+from kvmha.host import Host
 from kvmha.policy import migration_devices
-from kvmha.policy.migration_preflight import judge_migration
+from kvmha.policy.migration_devices import MigrationReason
+from kvmha.policy.migration_prediction import MigrationPrediction
+from kvmha.policy.migration_preflight import Preflight, judge_migration
 from kvmha.remedy import about
 from kvmha.tools.domain import devices as domain_devices
 from kvmha.tools.domain import parse_identity
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.host import Host
-    from kvmha.policy.migration_devices import MigrationReason
-    from kvmha.policy.migration_prediction import MigrationPrediction
-    from kvmha.policy.migration_preflight import Preflight
 
 
 def judge_targets(

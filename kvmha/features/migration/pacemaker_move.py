@@ -16,15 +16,13 @@ from kvmha.ocf import state_file
 from kvmha.record import Record
 from kvmha.remedy import without_subject
 from kvmha.resources.virtual_domain import migration_history, started_domains
-from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.libvirt import Libvirt, LibvirtError, Progress
 from kvmha.tools.pacemaker import cib, probes, rest
-from kvmha.tools.pacemaker.cib import disk_records, move_constraint, node_status, stale_history
+from kvmha.tools.pacemaker.cib import Element, disk_records, move_constraint, node_status, stale_history
 
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
     from kvmha.policy.guest import StateReason
-    from kvmha.tools.libvirt import Libvirt, Progress
-    from kvmha.tools.pacemaker.cib import Element
 
 
 MoveState = Literal["waiting", "moving", "moved", "stayed", "restarted", "nowhere", "late"]

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.host import CommandError
+from kvmha.features.migration.context import GuestResource
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import migration_prediction
 from kvmha.policy.migration_path import MigrationPath
@@ -13,10 +12,6 @@ from kvmha.tools import openssl
 from kvmha.tools.corosync import detour
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import cards, network_path
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import GuestResource
-    from kvmha.host import Host
 
 POST_COPY_SYSCTL = "/proc/sys/vm/unprivileged_userfaultfd"
 SSH_TIMEOUT_S = 10.0

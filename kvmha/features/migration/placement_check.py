@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha import decision_journal
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state import cluster
 from kvmha.errors import UserError
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.migration.pacemaker_move import add_move_constraint
 from kvmha.host import CommandError
 from kvmha.policy import placement
 from kvmha.policy.migration_preflight import SchedulerPlacement
-from kvmha.policy.placement import admission
+from kvmha.policy.placement import PlacementCluster, admission
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import move_constraint, simulated_events
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.policy.placement import PlacementCluster
 
 SIMULATION_TIMEOUT_S = 30.0
 """Seconds for one plan; a cluster of 2,000 resources takes a part of that."""

@@ -3,23 +3,19 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from typing import Any
 
 from kvmha import decision_journal
+from kvmha.features.migration.context import GuestResource
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import migration_prediction
+from kvmha.policy.migration_path import MigrationPath
+from kvmha.policy.migration_prediction import MigrationPrediction, PastMigration
 from kvmha.policy.timing import DEFAULT_BANDWIDTH_MIB_S
 from kvmha.resources.virtual_domain import migration_history, migration_parameters
 from kvmha.resources.virtual_domain.migration_history import touched_memory_mib
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Any
-
-    from kvmha.features.migration.context import GuestResource
-    from kvmha.policy.migration_path import MigrationPath
-    from kvmha.policy.migration_prediction import MigrationPrediction, PastMigration
 
 
 def predict_for_guest(

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TypeVar
 
 from kvmha import decision_journal
 from kvmha.cluster.description import primary_role
@@ -11,7 +12,8 @@ from kvmha.cluster.state import node_bridges, node_report
 from kvmha.cluster.state.missing_needs import ObjectsView, find_missing
 from kvmha.errors import UserError
 from kvmha.features.migration import disks, path_check, placement_check
-from kvmha.host import CommandError
+from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.host import CommandError, Host
 from kvmha.policy import cut_networks, manual_bans, migration_devices
 from kvmha.policy.guest_claims import ON_NODE, REMEDIES, SAME_ON_NODE
 from kvmha.policy.migration_preflight import (
@@ -21,6 +23,7 @@ from kvmha.policy.migration_preflight import (
     ClusterNode,
     LibvirtNode,
     MigratingGuest,
+    Preflight,
     PreflightContext,
     SchedulerPlacement,
     judge_migration,
@@ -40,15 +43,7 @@ from kvmha.tools.libvirt import LibvirtError, MigrationBlockers, hook
 from kvmha.tools.linux import meminfo
 from kvmha.tools.pacemaker.cib import node_status
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from typing import TypeVar
-
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.host import Host
-    from kvmha.policy.migration_preflight import Preflight
-
-    T = TypeVar("T")
+T = TypeVar("T")
 
 VERDICTS = {
     migration_devices.LIVE: "can migrate live",

@@ -8,18 +8,17 @@ from __future__ import annotations
 
 import contextlib
 import math
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
+from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.host import CommandError
 from kvmha.interruption import Interruptible, Undisturbed
 from kvmha.tools.pacemaker import ended_migrations
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from contextlib import AbstractContextManager
-
     from kvmha.features.migration.context import MigrationContext
-    from kvmha.features.migration.pacemaker_move import PacemakerMove
 
 JOB_INTERVAL = 0.5
 CLUSTER_INTERVAL = 2.0

@@ -9,22 +9,18 @@ from __future__ import annotations
 import contextlib
 import math
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.cluster.state.cluster_source import BOOT_WAIT_FILE, QUERY_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.features.power.missing_nodes import ClusterNodes
+from kvmha.host import Host
 from kvmha.policy import cold_start
 from kvmha.policy.fencing_proof import ON
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_cpgtool
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 END_FILE = f"{BOOT_WAIT_FILE}.end"
 """Ends the wait on this node; the other members then see its Pacemaker, and follow."""

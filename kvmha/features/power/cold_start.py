@@ -18,8 +18,8 @@ only if it holds for every missing node. A start that would lose data ends befor
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import failures
@@ -27,11 +27,12 @@ from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, gather_live_snap
 from kvmha.errors import UserError, no_such
 from kvmha.features.power import boot_wait, lone_replicas, lost_election, shutdown
 from kvmha.features.power.missing_nodes import ClusterNodes, NoDeviceAnswers
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy import cold_start, stopped_resources
-from kvmha.policy.cluster_snapshot import FENCING
+from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
+from kvmha.policy.data_loss import DataLoss
 from kvmha.policy.fencing_proof import OFF, ON
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
@@ -40,15 +41,8 @@ from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
 from kvmha.tools.linux import run_space
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, stonith_admin
 from kvmha.tools.pacemaker.cib import guest_order
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.data_loss import DataLoss
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 REVERT_WAIT_S = 120.0
 """For the end of an attempt to revert a drill."""

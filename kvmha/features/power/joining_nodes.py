@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.host import CommandError
+from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import query_members
-
-if TYPE_CHECKING:
-    from kvmha.nodes.access import NodeAccess
 
 TIMEOUT_S = 3.0
 

@@ -5,24 +5,18 @@ Invariant: nothing is removed that a living service still needs, and nothing is 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.features.power import shutdown
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.members import query_members
 from kvmha.policy.shutdown import ATTRIBUTE
 from kvmha.tools.pacemaker import cib, crm_mon
-from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
+from kvmha.tools.pacemaker.cib import Element, shutdown_hold, ups_drain
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
 def end_leftovers(host: Host, say: Callable[[str], None]) -> None:

@@ -5,26 +5,20 @@ Invariant: no loss is accepted unasked. Also after a shutdown, the dead node may
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from kvmha.actions.replication import stopped_replica
 from kvmha.cluster.state.cluster_source import gather_live_snapshot
-from kvmha.nodes.access import LOGIN_TIMEOUT_S
+from kvmha.host import Host
+from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.cold_start import was_left_equal, without_command
+from kvmha.policy.data_loss import DataLoss
 from kvmha.remedy import advise, with_remedy
 from kvmha.resources.drbd import cluster_nodes, local_replica, peer_data_store
 from kvmha.tools.drbd.commands import DEFAULT_CONFIGURATION
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-from kvmha.tools.pacemaker.cib import is_true
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.data_loss import DataLoss
-    from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.pacemaker.cib import Cib, is_true
 
 PROMOTION_TIMEOUT_S = 300.0
 

@@ -8,20 +8,15 @@ Invariant: a controller is killed only on the last member, where nobody fences i
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.errors import UserError
-from kvmha.host import SIGKILL
+from kvmha.features.power.missing_nodes import ClusterNodes
+from kvmha.host import SIGKILL, Host
 from kvmha.remedy import about, advise
 from kvmha.tools.linux import processes
 from kvmha.tools.pacemaker import crmadmin
 from kvmha.tools.pacemaker.cib import is_true
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.power.missing_nodes import ClusterNodes
-    from kvmha.host import Host
 
 CONTROLLER = "pacemaker-controld"
 

@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.facts import facts_from_files, fence_levels
+from kvmha.cluster.facts.records import FenceDevice
 from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, read_text_file
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.members import read_node_names
 from kvmha.policy.fencing_levels import UNKNOWN
 from kvmha.policy.fencing_proof import OFF, ON
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
+from kvmha.tools.corosync.corosync_quorumtool import Votes
 from kvmha.tools.fencing.fence_agent import STATUS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts.records import FenceDevice
-    from kvmha.host import Host
-    from kvmha.tools.corosync.corosync_quorumtool import Votes
 
 DEVICE_ERRORS = (CommandError, OSError, ValueError)
 

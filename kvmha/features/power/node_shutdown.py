@@ -10,8 +10,8 @@ from __future__ import annotations
 import contextlib
 import json
 import math
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.errors import UserError
@@ -20,11 +20,11 @@ from kvmha.features.power.joining_nodes import JoiningNodes
 from kvmha.features.power.other_work import OtherWork, start_logged
 from kvmha.features.power.resource_stops import PROMOTED, STALL_S, STEP_LIMIT_S, ResourceStops, is_active, list_own
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.package_updates import INSTALL_UNIT
-from kvmha.policy.replica import PRIMARY
-from kvmha.policy.shutdown import ATTRIBUTE, cut_times, reserve_s
+from kvmha.policy.replica import PRIMARY, Replica
+from kvmha.policy.shutdown import ATTRIBUTE, UpsState, cut_times, reserve_s
 from kvmha.record import plain
 from kvmha.resources.drbd import held_mark, peer_data_store, replica_state
 from kvmha.resources.drbd.held_role import HeldRole
@@ -34,13 +34,6 @@ from kvmha.tools.pacemaker import cib, promotion_constraints
 from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.replica import Replica
-    from kvmha.policy.shutdown import UpsState
 
 INTERVAL_S = 1.0
 

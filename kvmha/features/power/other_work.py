@@ -3,17 +3,12 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame import claims
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
-from kvmha.host import SIGTERM
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.host import Host
+from kvmha.host import SIGTERM, Host
 
 ENDED_VERBS = ("backup", "snapshot", "site", "migrate", "drain", "balance")
 """Commands that hold disks open or move guests, also without a claim, and clean up at SIGTERM."""

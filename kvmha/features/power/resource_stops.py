@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Collection, Sequence
+from typing import Final
 
 from kvmha.actions.guest_data.running_guest import RunningGuest
 from kvmha.cluster.facts.records import DRBD_AGENTS
@@ -10,16 +11,11 @@ from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.features.power.other_work import start_logged
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.shutdown import Wave
 from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.shutdown import Wave
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 STEP_LIMIT_S = 300.0
 """Seconds for a step that is not the guests' shutdown."""

@@ -9,14 +9,14 @@ from __future__ import annotations
 import contextlib
 import json
 import math
+from collections.abc import Callable, Collection
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.cluster_source import read_applied_description
 from kvmha.errors import UNCHANGED, UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
@@ -27,15 +27,9 @@ from kvmha.stored_json import from_plain
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
-from kvmha.tools.pacemaker.cib import guest_order, shutdown_hold, ups_drain
+from kvmha.tools.pacemaker.cib import Element, guest_order, shutdown_hold, ups_drain
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 UNIT = "kvmha-shutdown"
 """The service in which a node shuts down. There is one of a name, which makes a second call harmless."""

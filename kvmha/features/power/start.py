@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import record_repairs, record_task
 from kvmha.alert import power_on
 from kvmha.features.power import leftovers
-from kvmha.features.power.cold_start import ColdStart
+from kvmha.features.power.cold_start import ColdStart, StartResult
+from kvmha.host import Host
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.power.cold_start import StartResult
-    from kvmha.host import Host
 
 
 class StartRequest(Record):

@@ -6,25 +6,20 @@ That is no change of a guest: the revision stays, and a definition that cluster.
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
 
 from kvmha.actions.admission import device_addresses, safety
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.change import read_definitions
+from kvmha.features.migration.context import MigrationContext
+from kvmha.host import Host
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import CONTROL
 from kvmha.tools.domain import addresses, parse_identity
 from kvmha.tools.pacemaker import cib, consent
-from kvmha.tools.pacemaker.cib import definition_changes
+from kvmha.tools.pacemaker.cib import Element, definition_changes
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
 
 
 def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> bool:

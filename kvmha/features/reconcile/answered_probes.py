@@ -5,18 +5,13 @@ The monitor notes the first answer only on its own node: a write of its own coul
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.ocf import state_file
 from kvmha.policy import service_check
 from kvmha.tools.pacemaker import consent
-from kvmha.tools.pacemaker.cib import own_properties
+from kvmha.tools.pacemaker.cib import Element, own_properties
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.tools.pacemaker.cib import Element
 
 
 def record_answers(context: MigrationContext) -> bool:

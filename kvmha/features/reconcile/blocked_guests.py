@@ -5,19 +5,15 @@ Invariant: only a guest that was never handed over is resumed, and only while it
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
 
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.ocf import state_file
 from kvmha.policy import guest_state
 from kvmha.storage import full_storage
 from kvmha.storage.disks import find_written_disks
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from kvmha.features.migration.context import GuestResource, MigrationContext
 
 STORAGE_LIMIT_S = 6.0
 

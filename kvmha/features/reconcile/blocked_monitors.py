@@ -5,16 +5,12 @@ Invariant: only the agent's own verdict counts as a failure. A monitor that hang
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.ocf import codes, state_file
 from kvmha.policy import guest_state
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import GuestResource, MigrationContext
 
 AGENT = "/usr/lib/ocf/resource.d/kvmha/VirtualDomain"
 

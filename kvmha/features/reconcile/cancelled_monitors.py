@@ -8,17 +8,12 @@ Once the entry is cleared, the monitor is started. One that runs after all repea
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.host import Host
 from kvmha.ocf import state_file
 from kvmha.tools.pacemaker import crm_simulate
-from kvmha.tools.pacemaker.cib import stale_history
+from kvmha.tools.pacemaker.cib import Document, stale_history
 from kvmha.tools.pacemaker.cib.node_status import PENDING
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
-    from kvmha.tools.pacemaker.cib.stale_history import Entry
+from kvmha.tools.pacemaker.cib.stale_history import Entry
 
 CANCELLED_FILE = ("history", "cancelled")
 """What only the maintenance shows is noted: Pacemaker clears no entry before its end."""

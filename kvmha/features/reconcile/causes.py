@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.guest_sizes import can_migrate
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.state import fence_trials, unwritable_files
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.policy import fencing_proof, guest_state
 from kvmha.policy.address_ranges import is_in_network
 from kvmha.policy.fencing_levels import NODE_LOST
@@ -18,14 +20,8 @@ from kvmha.tools.drbd import commands, configuration
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import rtnetlink, service_probe
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
+from kvmha.tools.pacemaker.cib import Resource
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.tools.pacemaker.cib import Resource
 
 LIBVIRT_TIMEOUT_S = 5.0
 SERVICE_TIMEOUT_S = 2.0

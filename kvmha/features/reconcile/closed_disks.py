@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.guest_config import change, open_disks, resource_change
 from kvmha.actions.guest_config.guest_store import read_description
 from kvmha.cluster.description import primary_role
+from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.features.migration.context import MigrationContext
 from kvmha.tools.pacemaker import cib, consent
+from kvmha.tools.pacemaker.cib import Element
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.tools.pacemaker.cib import Element
 
 
 def untie_closed_disks(context: MigrationContext, say: Callable[[str], None]) -> bool:

@@ -3,29 +3,24 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import alert
 from kvmha.actions.guest_config import lost_configurations, old_configurations
 from kvmha.alert import configuration_version
 from kvmha.errors import UserError
+from kvmha.features.migration.context import MigrationContext
+from kvmha.host import Host
 from kvmha.nodes.members import query_members
 from kvmha.storage import left_disks
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import guest_definitions
+from kvmha.tools.pacemaker.cib import Document, guest_definitions
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
 
 SHARED = "/var/lib/kvmha/configurations/shared.xml"
 """The last configuration that all nodes had."""

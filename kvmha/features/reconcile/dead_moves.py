@@ -6,22 +6,17 @@ A command that lives has a claim on its guest, and removes its constraints befor
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.command_frame import claims
 from kvmha.actions.guest_config.blocked_guest import find_source
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import recover_disk_copy
 from kvmha.policy.claims import DRAIN, READ
 from kvmha.tools.pacemaker import cib, consent, rest
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import Element, move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.tools.pacemaker.cib import Element
 
 GRACE_S = 60.0
 """Seconds after their end in which a late command may still be removing its constraints."""

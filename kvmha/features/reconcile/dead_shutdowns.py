@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.dead_moves import is_claimed
 from kvmha.tools.libvirt import CALL_LIMIT
 from kvmha.tools.libvirt.kept_shutdown import KeptShutdown
 from kvmha.tools.pacemaker import cib, rest
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import GuestResource, MigrationContext
 
 
 def call_off_dead_shutdowns(context: MigrationContext, say: Callable[[str], None]) -> bool:

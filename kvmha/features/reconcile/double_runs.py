@@ -6,21 +6,17 @@ such a domain, and every few minutes by one node for those that are offline, whe
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import alert
 from kvmha.actions.status.cluster_status import gather_status
+from kvmha.cluster.facts import Facts
 from kvmha.cluster.state.node_domains import NodeDomains
+from kvmha.features.migration.context import MigrationContext
 from kvmha.ocf import state_file
+from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.remedy import with_remedy
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.policy.run_state import LibvirtAnswers
 
 STATE_FOLDER = "double-runs"
 """Below /run/kvmha: a file for each guest that people were told of."""

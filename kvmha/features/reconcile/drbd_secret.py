@@ -7,19 +7,15 @@ differ stay connected, but do not connect anew; the replica's monitor tries agai
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.cluster.state.secret_files import CLUSTER_KEY
+from kvmha.features.migration.context import MigrationContext
+from kvmha.host import Host
 from kvmha.resources.drbd import dual_primary
 from kvmha.tools import drbd
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import attrd_updater
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.host import Host
 
 ATTRIBUTE = "kvmha-drbd-secret"
 """Private: READY or ON, and the secret's fingerprint."""

@@ -6,15 +6,12 @@ Invariant: nothing is fenced here. A changed attribute starts a transition, in w
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import fence_trials
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile import causes
+from kvmha.features.reconcile.retries import Retries
 from kvmha.tools.pacemaker.crm_attribute import Attribute
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.features.reconcile.retries import Retries
 
 ATTRIBUTE = "kvmha-fencing-retry"
 

@@ -13,34 +13,26 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source, predict_departure
+from kvmha.cluster.facts import Facts
 from kvmha.errors import UserError
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile import blocked_monitors, causes
 from kvmha.features.reconcile.dead_moves import is_claimed
 from kvmha.features.reconcile.paused_sources import is_paused_for_migration
-from kvmha.host import CommandError
+from kvmha.features.reconcile.retries import Retries
+from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib, consent, probes
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import move_constraint, node_status, stay_constraint
+from kvmha.tools.pacemaker.cib import Element, move_constraint, node_status, stay_constraint
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.features.migration.context import GuestResource
-    from kvmha.features.reconcile.retries import Retries
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
-
 
 SHUTDOWN_INTERVAL_S = 15.0
 

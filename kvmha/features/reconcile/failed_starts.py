@@ -5,21 +5,16 @@ Invariant: that disturbs nothing that runs.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.command_frame import claims
+from kvmha.cluster.facts import Facts
 from kvmha.errors import UserError
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile import causes
+from kvmha.features.reconcile.retries import Retries
 from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate
-from kvmha.tools.pacemaker.cib import node_status, simulated_events, target_role
+from kvmha.tools.pacemaker.cib import Document, Resource, node_status, simulated_events, target_role
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts import Facts
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.features.reconcile.retries import Retries
-    from kvmha.tools.pacemaker.cib import Document, Resource
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 TIMEOUT_S = 30.0
 

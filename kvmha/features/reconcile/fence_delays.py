@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.command_frame.frame import record_task
+from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.whatif import survivor
+from kvmha.host import Host
 from kvmha.policy.survivor import KEEP
 from kvmha.tools.systemd import timer_rest
-
-if TYPE_CHECKING:
-    from kvmha.cluster.state.cluster_source import ClusterFiles
-    from kvmha.host import Host
 
 
 def plan_for_timer(host: Host, files: ClusterFiles) -> survivor.SurvivorPlan:

@@ -10,30 +10,26 @@ Invariant: only a guest with the mark of such a pause is resumed, and none of wh
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from kvmha import alert
 from kvmha.actions.guest_data.pool_room import PoolRoom
 from kvmha.actions.pools import absent_nodes, measurement
 from kvmha.actions.pools.live_pools import open_pools
 from kvmha.errors import UserError
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.policy import guest_state, pool_state, pool_users, thin_room
+from kvmha.policy.guest import GuestState
+from kvmha.policy.pools import PoolDisk
 from kvmha.tools.block import thin_pools
+from kvmha.tools.block.lvm import ThinPool
+from kvmha.tools.block.thin_pools import PoolSpace
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.policy.guest import GuestState
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.block.lvm import ThinPool
-    from kvmha.tools.block.thin_pools import PoolSpace
 
 STATE_FILE = "thin-pools"
 """Of a pool that is tight: its used ``data`` and ``metadata`` ``at`` the last look, and whether it was ``full``."""

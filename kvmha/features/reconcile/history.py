@@ -6,19 +6,15 @@ Invariant: the repair ends. It writes to the CIB, which starts the next run, so 
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
 
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.cancelled_monitors import list_cancelled_remarks
+from kvmha.host import Host
 from kvmha.ocf import state_file
 from kvmha.policy.guest_state import CLEAN_SHUTDOWN
 from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, rest
-from kvmha.tools.pacemaker.cib import history_marks, move_constraint, node_status, stale_history
+from kvmha.tools.pacemaker.cib import Document, history_marks, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
-
-if TYPE_CHECKING:
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
 
 ATTEMPTS = 3
 ATTEMPTS_FILE = ("history", "attempts")

@@ -6,10 +6,12 @@ Invariant: a guest leaves only live, by a migration that kvmha balance would als
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
 
 from kvmha import alert, decision_journal
 from kvmha.actions.command_frame.frame import operate
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import GuestFacts
 from kvmha.cluster.state import node_bridges
 from kvmha.errors import UserError
 from kvmha.features.migration import balance
@@ -17,25 +19,18 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.migrate import run_migration
 from kvmha.features.migration.supervision import Reporter
 from kvmha.features.reconcile.ports import put_ports_back
+from kvmha.host import Host
 from kvmha.ocf import state_file
 from kvmha.policy import cut_networks
 from kvmha.policy.claims import MIGRATE
+from kvmha.policy.cut_networks import CutNetworks
 from kvmha.remedy import without_subject
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
 from kvmha.tools.pacemaker import consent
-from kvmha.tools.pacemaker.cib import editor, network_constraint, node_status
+from kvmha.tools.pacemaker.cib import Element, editor, network_constraint, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
-    from kvmha.host import Host
-    from kvmha.policy.cut_networks import CutNetworks
-    from kvmha.tools.pacemaker.cib import Element
 
 TIMEOUT_S = 20.0
 

@@ -9,16 +9,12 @@ a command there succeeds, and the cluster never acts on it.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from kvmha.features.migration.context import MigrationContext
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, node_status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import MigrationContext
 
 QUESTION_TIMEOUT_S = 5.0
 TIMEOUT_S = 30.0

@@ -8,20 +8,16 @@ Invariant: nothing is resumed or ended here. The cluster probes all nodes again,
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.pools import absent_nodes
+from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.pacemaker import consent, probes
 from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import GuestResource, MigrationContext
 
 
 def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]) -> bool:

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha import alert
+from kvmha.features.migration.context import MigrationContext
 from kvmha.host import CommandError
 from kvmha.tools.network import guest_ports, rtnetlink
+from kvmha.tools.network.guest_ports import GuestPort
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.tools.network.guest_ports import GuestPort
 
 SECOND_LOOK_S = 1.0
 """Seconds between two looks at a port: libvirt writes its status file only after it has moved or removed one."""

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.guest_data import removed_snapshots
 from kvmha.actions.pools import lone_replica, replica_bans
 from kvmha.actions.pools.live_pools import open_pools
 from kvmha.actions.pools.repair import repair_node
 from kvmha.errors import UserError
+from kvmha.features.migration.context import MigrationContext
 from kvmha.nodes.lock import HeldError
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import MigrationContext
 
 
 def outdate_absent_peers(context: MigrationContext, say: Callable[[str], None]) -> bool:

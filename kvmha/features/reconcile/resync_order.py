@@ -8,20 +8,16 @@ orders that differ would wait for each other for ever.
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.cluster.description import primary_role
+from kvmha.features.migration.context import MigrationContext
 from kvmha.ocf import state_file
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.tools import drbd
 from kvmha.tools.drbd import resyncs
+from kvmha.tools.drbd.resyncs import Resync
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.tools.drbd.resyncs import Resync
 
 STATE_FILE = ("resyncs", "order")
 """By each minor number that is in the order, the one that it waits for."""

@@ -6,14 +6,10 @@ Never while this node sees a cause, and at once when that is over. If it sees no
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from kvmha.host import Host
 from kvmha.ocf import state_file
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 STATE_FILE = "retries"
 """For each failure its ``cause``, or the time from which it is ``due``."""

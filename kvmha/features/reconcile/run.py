@@ -9,13 +9,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
-from kvmha.actions.command_frame.frame import record_repairs
+from kvmha.actions.command_frame.frame import Repairs, record_repairs
 from kvmha.actions.guest_config import restart_maintenance
 from kvmha.actions.images import catch_up
 from kvmha.alert import transient_standby
-from kvmha.cluster.facts import facts_from_files, written_disks
+from kvmha.cluster.facts import Facts, facts_from_files, written_disks
 from kvmha.cluster.state import start_times, unwritable_files
 from kvmha.cluster.state.cluster import gather_definitions
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S
@@ -46,7 +46,7 @@ from kvmha.features.reconcile.outdated_coordinator import update_coordinator
 from kvmha.features.reconcile.paused_sources import unblock_paused_sources
 from kvmha.features.reconcile.resync_order import order_resyncs
 from kvmha.features.reconcile.retries import Retries
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
@@ -54,16 +54,8 @@ from kvmha.resources.virtual_domain import start_time
 from kvmha.storage import definition_copies
 from kvmha.tools.linux import run_space
 from kvmha.tools.pacemaker import consent, lost_nodes, rest
-from kvmha.tools.pacemaker.cib import disk_records, node_status
+from kvmha.tools.pacemaker.cib import Element, disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.actions.command_frame.frame import Repairs
-    from kvmha.cluster.facts import Facts
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
 
 SEEN = "/run/kvmha/watch.seen"
 DONE = "/run/kvmha/watch.done"

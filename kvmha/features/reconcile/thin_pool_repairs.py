@@ -6,17 +6,13 @@ checksums then loses zeros that a guest has written: it finds them equal while t
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from kvmha.features.migration.context import MigrationContext
+from kvmha.host import Host
 from kvmha.tools import drbd
 from kvmha.tools.block import block_device, lvm, thin_pools
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.context import MigrationContext
-    from kvmha.host import Host
 
 
 def release_metadata_snapshots(host: Host, say: Callable[[str], None]) -> bool:

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Iterator, Mapping
+from typing import Final, Literal
 
-from kvmha.actions.backup_store.stored_guest import read_priority, sort_for_arrival
+from kvmha.actions.backup_store.stored_guest import StoredGuest, read_priority, sort_for_arrival
+from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_config import guest_fields
-from kvmha.actions.guest_config.guest_store import GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description.fields import Guest
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.errors import UserError
 from kvmha.features.restore import guest_restore
-from kvmha.features.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED
+from kvmha.features.restore.guest_restore import RestoreOrder
+from kvmha.features.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED, ListedGuest, StoredCluster
 from kvmha.features.site import watch
 from kvmha.host import CommandError
 from kvmha.policy import backup_records, site_pull
@@ -21,15 +24,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.restore.guest_restore import RestoreOrder
-    from kvmha.features.restore.stored_cluster import ListedGuest, StoredCluster
 
 ALL = "all"
 """What messages call the guests together."""

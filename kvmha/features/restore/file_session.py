@@ -19,25 +19,20 @@ import math
 import os
 import queue
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
+from typing import Any
 
 from kvmha.errors import UserError, no_such
 from kvmha.features.restore import single_files
-from kvmha.host import SIGKILL, CommandError
+from kvmha.host import SIGKILL, CommandError, Host
 from kvmha.interruption import InterruptHandler
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
 from kvmha.remedy import about
 from kvmha.tools.guest_images import guestfs
+from kvmha.tools.guest_images.guestfs import GuestFiles
 from kvmha.tools.linux import processes
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-    from typing import Any
-
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.guest_images.guestfs import GuestFiles
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 IDLE_S = 600.0
 """After so long without a request it ends: a browser may have vanished, and the repository is locked against prune."""

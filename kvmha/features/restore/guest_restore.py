@@ -8,23 +8,27 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 from kvmha.actions.admission import definition
 from kvmha.actions.backup_store import restore_checks
 from kvmha.actions.backup_store.catalog import find_pieces, protect_backup
-from kvmha.actions.backup_store.new_home import adapt_guest
+from kvmha.actions.backup_store.new_home import AdaptedGuest, adapt_guest
 from kvmha.actions.backup_store.store import name_cluster
+from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.actions.backup_store.stored_pieces import PieceReader, refuse_unreadable
-from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.actions.command_frame.frame import Operation
+from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.actions.guest_config import arrival_files, change, guest_fields, guest_networks
 from kvmha.actions.guest_config.addition import Addition
-from kvmha.actions.guest_config.guest_store import claim_guests
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
 from kvmha.actions.pools import encryption
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
+from kvmha.features.restore.stored_cluster import StoredCluster
 from kvmha.features.site import watch
 from kvmha.firmware.paths import TPM_STATES
 from kvmha.host import CommandError
@@ -32,6 +36,7 @@ from kvmha.policy import backup_records
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.disk_pieces import piece_size
 from kvmha.policy.site import REPLICA
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
@@ -39,21 +44,11 @@ from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, NO_NETWORK, list_networks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties, site_records
+from kvmha.tools.pacemaker.cib import Element, own_properties, site_records
 from kvmha.tools.qemu import qemu_nbd
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
-
-    from kvmha.actions.backup_store.new_home import AdaptedGuest
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
-    from kvmha.features.restore.stored_cluster import StoredCluster
-    from kvmha.policy.stored_backups import Backup
     from kvmha.record import FieldOf
-    from kvmha.tools.pacemaker.cib import Element
 
 WORK = "restore"
 

@@ -5,8 +5,9 @@ The standby has other bridges, has left out what belongs to a host, and on a sin
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from xml.etree import ElementTree
 
+from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.domain.editor import (
@@ -14,11 +15,6 @@ from kvmha.tools.domain.editor import (
     append,
     replace,
 )
-
-if TYPE_CHECKING:
-    from xml.etree import ElementTree
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
 
 
 def merge_guest(at_home: StoredGuest, at_standby: StoredGuest) -> StoredGuest:

@@ -3,22 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 import yaml
 
 from kvmha import dates
+from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.cluster.description import yaml_editor
 from kvmha.errors import UserError, no_such
-from kvmha.features.restore.stored_cluster import find_stood_by
+from kvmha.features.restore.stored_cluster import StoredCluster, find_stood_by
 from kvmha.policy.secret_names import HIDDEN
 from kvmha.remedy import about, advise
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.features.restore.stored_cluster import StoredCluster
 
 
 def find_descriptions(repository: StoredCluster, guest: str = "") -> dict[str, StoredGuest]:

@@ -6,23 +6,18 @@ import errno
 import functools
 import os
 import shutil
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+from typing import BinaryIO
 
 from kvmha.actions.backup_store.stored_pieces import PieceReader, read_files, refuse_unreadable
 from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.progress import Say
 from kvmha.errors import UserError, cannot_write
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Undisturbed
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from typing import BinaryIO
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 UNFINISHED = ".unfinished"
 """What the name of an image ends in until it is whole: after a power cut nobody takes it for the disk."""

@@ -5,36 +5,31 @@ Invariant: nothing is written before the present state is in a snapshot, or the 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
 
 from kvmha.actions.backup_store import repository, restore_checks, stored_disks
 from kvmha.actions.backup_store.stored_pieces import PieceReader, refuse_unreadable
 from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_config import generation_id
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data import overwritten_disks
 from kvmha.actions.guest_data.live_cluster import read_definition
+from kvmha.actions.guest_data.overwritten_disks import GuestDisk
 from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError
 from kvmha.features.snapshots.reversible_restore import taken_back_on_failure
 from kvmha.features.snapshots.undo_snapshot import KeptState, NoRoomError, Replaced, UndoSnapshot
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, join, without_subject
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
+from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 from kvmha.tools.qemu import qemu_nbd
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.actions.guest_data.overwritten_disks import GuestDisk
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.pacemaker.cib.kept_stopped import Undo
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 
 class InPlaceOrder(Record):

@@ -12,25 +12,21 @@ import shutil
 import stat
 import tarfile
 import tempfile
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
+from typing import IO
 
 from kvmha.actions.backup_store.catalog import NOT_WHOLE, is_whole
 from kvmha.actions.backup_store.served_disks import served_disks
 from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError, cannot_write, no_such
 from kvmha.features.restore.restore_folder import refuse_unwritable_folder
+from kvmha.host import Host
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.guest_images import guestfs
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import IO
-
-    from kvmha.host import Host
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.guest_images.guestfs import Entry, GuestFiles
-    from kvmha.tools.restic import Restic
+from kvmha.tools.guest_images.guestfs import Entry, GuestFiles
+from kvmha.tools.restic import Restic
 
 PERMISSIONS = 0o777
 """The bits of a mode that are kept."""

@@ -7,24 +7,18 @@ from __future__ import annotations
 
 import contextlib
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
 
 from kvmha.actions.backup_store.catalog import Catalog
-from kvmha.actions.backup_store.stored_guest import read_stored_guest
+from kvmha.actions.backup_store.stored_guest import StoredGuest, read_stored_guest
 from kvmha.cluster.description import cluster_yaml
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.features.restore.home_guest import merge_guest
+from kvmha.host import Host
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
-from kvmha.tools.restic import ResticError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic, ResticError
 
 STOPPED = "stopped"
 REMOVED = "removed"

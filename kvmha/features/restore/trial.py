@@ -6,7 +6,7 @@ They may stay for hours, so they hold no lock of the node's backups or of the re
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
 
 from kvmha.actions.backup_store import repository, stored_disks
 from kvmha.actions.backup_store.catalog import Catalog
@@ -18,19 +18,14 @@ from kvmha.actions.sandbox.copy_group import TRY, CopyGroup, GuestCopy
 from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.actions.sandbox.copy_watch import CopyWatch
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.backup_plan import BackupSettings
+from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.formats import format_duration
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_process
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.backup_records import ProofRecord
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic
 
 LOOK_INTERVAL_S = 1.0
 

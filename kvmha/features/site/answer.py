@@ -6,24 +6,19 @@ import functools
 import os
 import shlex
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.cluster.description import site_yaml
 from kvmha.cluster.state.site_state import read_watch
 from kvmha.errors import UserError, describe_error
 from kvmha.features.site import watch
+from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.link import COMMAND, Link
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import sent_changes
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import Reply, Request
 from kvmha.remedy import about, printed_remedies
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.site.home_cluster import HomeCluster
-    from kvmha.host import Host
 
 ON_DISKS = (messages.CHECK_RETURN, messages.WRITE)
 """What only a node can answer that can write the guest's disks."""

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Callable
+from typing import Final, Literal
 
 from kvmha import system_log
 from kvmha.actions.command_frame import guest_watch
@@ -11,18 +12,13 @@ from kvmha.actions.command_frame.frame import step_environment
 from kvmha.actions.guest_config.guest_store import START_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.features.site.link import SiteError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import relayed_messages
 from kvmha.policy.secret_names import hide_addresses
+from kvmha.policy.site import SiteSettings
 from kvmha.policy.site_messages import Arrival
 from kvmha.remedy import about
 from kvmha.tools.network import service_probe
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.policy.site import SiteSettings
 
 # Why a guest was started, as the hook is told.
 ArrivalReason = Literal["switch", "lost", "back"]

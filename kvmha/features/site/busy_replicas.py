@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.features.site import rehearsal
+from kvmha.features.site.standby import Standby
 from kvmha.nodes import lock
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.claims import CONTROL
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.features.site.standby import Standby
 
 END_PULL = """\
 for found in $(grep -slzx pull /proc/[0-9]*/cmdline); do

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from xml.etree import ElementTree
 
 from kvmha.actions.admission import definition, safety
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.new_home import adapt_guest
 from kvmha.actions.backup_store.repository import open_repository
+from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.actions.command_frame.progress import say_nothing
 from kvmha.actions.guest_config import arrival_files, change
+from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
 from kvmha.actions.pools import encryption, held_disks
+from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.live_pools import open_pools
+from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError, advise_again
 from kvmha.features.backup import last_backup
@@ -25,28 +30,15 @@ from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.pool_users import is_named
-from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK
-from kvmha.policy.site import RETURNING, TAKEN, ReplicaDisk, list_disk_names
+from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK, PoolDisk
+from kvmha.policy.site import RETURNING, TAKEN, Replica, ReplicaDisk, SiteState, list_disk_names
 from kvmha.policy.site_switch import STARTED
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, join
-from kvmha.tools.domain.disks import parse_hard_disks, read_disk
+from kvmha.tools.domain.disks import Disk, parse_hard_disks, read_disk
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks, site_records
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-    from xml.etree import ElementTree
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.pools.cluster_pools import ClusterPools
-    from kvmha.actions.pools.storage import PoolStorage
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.policy.site import Replica, SiteState
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.pacemaker.cib import Cib, Document, Element
-    from kvmha.tools.restic import Restic
+from kvmha.tools.pacemaker.cib import Cib, Document, Element, kept_stopped, pool_disks, site_records
+from kvmha.tools.restic import Restic
 
 NOTE = kept_stopped.SITE + RETURNING
 """Why a guest is kept stopped after its last backup."""

@@ -3,28 +3,24 @@
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
+from xml.etree.ElementTree import Element
 
 from kvmha.actions.backup_store import cluster_files, stored_fields
 from kvmha.actions.backup_store.new_home import adapt_guest
+from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cluster.state import cluster_source
 from kvmha.features.site import pull
 from kvmha.features.site.pull_disks import FAILURES
+from kvmha.features.site.standby import Standby
 from kvmha.policy.secret_names import hide_addresses
+from kvmha.policy.site import Replica
 from kvmha.tools.domain import completion, find_attribute, parse_tree
 from kvmha.tools.domain.differences import describe_differences
 from kvmha.tools.domain.disk_elements import make_driver
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
 from kvmha.tools.domain.new_machine import STORAGE_PARTS, with_storage
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-    from xml.etree.ElementTree import Element
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import Replica
 
 OWN_FIELDS = ("name", "nodes", "prefers", "lock_time", "options.domain")
 """Each site has its own."""

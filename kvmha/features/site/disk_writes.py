@@ -6,21 +6,16 @@ import contextlib
 import hashlib
 import os
 import stat
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.actions.guest_data.disk_identity import identify_stopped
 from kvmha.actions.pools import held_disks
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.disk_marks import DiskMark
 from kvmha.policy.replica import UP_TO_DATE
 from kvmha.storage import layers
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.drbd import statistics
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.tools.domain.disks import Disk
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 

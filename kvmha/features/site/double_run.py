@@ -6,24 +6,20 @@ Invariant: what a home says is only recorded and reported here. It stops and sta
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kvmha import alert
 from kvmha.errors import UserError
-from kvmha.features.site.link import link_to_home
+from kvmha.features.site.link import Link, link_to_home
+from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.policy import site_switch
-from kvmha.policy.site import REPLICA, TAKING
-from kvmha.policy.site_messages import GUESTS, LEAVE, Reply
+from kvmha.policy.site import REPLICA, TAKING, Replica, SiteState
+from kvmha.policy.site_messages import GUESTS, LEAVE, HomeGuest, Reply, Request
 from kvmha.policy.site_switch import GIVEN_UP, is_meant, is_over, name_taken
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.features.site.link import Link
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import Replica, SiteState
-    from kvmha.policy.site_messages import HomeGuest, Request
     from kvmha.record import FieldOf
 
 TIMEOUT_S = 20.0

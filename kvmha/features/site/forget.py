@@ -5,24 +5,19 @@ Invariant: a guest that stays keeps a record, by which a single machine backs it
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError
 from kvmha.features.site import pull, pull_disks, replica_files
 from kvmha.features.site.link import link_to_home, refuse_alive
+from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE, CONTROL
-from kvmha.policy.site import REPLICA, TAKEN, Replica
+from kvmha.policy.site import REPLICA, TAKEN, Replica, SiteState
 from kvmha.policy.site_messages import GUESTS
 from kvmha.remedy import about, advise
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import SiteState
 
 VERB = "site forget"
 

@@ -6,18 +6,14 @@ A lock goes with it: the claim of a pull or a rehearsal holds up no update, and 
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
 
 from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.progress import Say
+from kvmha.host import Host
 from kvmha.nodes import lock
+from kvmha.policy.claims import ClaimKind
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.host import Host
-    from kvmha.policy.claims import ClaimKind
 
 WORK = {"site": "another command works on its site replica", "home": "an earlier step is under way"}
 """By the word that the name of a lock begins with, what it means that the lock is held."""

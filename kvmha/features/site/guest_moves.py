@@ -8,29 +8,24 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Protocol
 
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.errors import UserError
 from kvmha.features.site import reclaim, switch, way_back
 from kvmha.features.site.arrival import describe_failure
+from kvmha.features.site.earlier_point import EarlierPoints
 from kvmha.features.site.home_cluster import open_home
 from kvmha.features.site.link import link_to_home
 from kvmha.features.site.lost import LostSwitch
+from kvmha.features.site.standby import Standby
 from kvmha.features.site.this_site import open_standby
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.site import format_loss
 from kvmha.policy.site_messages import Arrival
 from kvmha.record import Record
 from kvmha.remedy import with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.features.site.earlier_point import EarlierPoints
-    from kvmha.features.site.standby import Standby
-    from kvmha.host import Host
 
 
 class Operator(Protocol):

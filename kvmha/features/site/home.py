@@ -7,25 +7,22 @@ after what they hold is in a backup, and it is not started while they are half w
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_data import overwritten_disks
 from kvmha.errors import UserError
+from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.home_disks import HomeDisks
 from kvmha.host import CommandError
 from kvmha.policy import site_switch
-from kvmha.policy.claims import CHANGE, CONTROL
+from kvmha.policy.claims import CHANGE, CONTROL, ClaimKind
 from kvmha.policy.disk_marks import SAME, judge_marks
-from kvmha.policy.site_switch import TurnError, is_over, is_same_time
+from kvmha.policy.site_messages import Arrival, HomeGuest
+from kvmha.policy.site_switch import Absence, Taken, TurnError, is_over, is_same_time
 from kvmha.remedy import about, advise, problem_of, with_remedy
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.features.site.home_cluster import HomeCluster
-    from kvmha.policy.claims import ClaimKind
-    from kvmha.policy.site_messages import Arrival, HomeGuest
-    from kvmha.policy.site_switch import Absence, Taken
     from kvmha.record import FieldOf
 
 HOLD_WAIT_S = 3600.0

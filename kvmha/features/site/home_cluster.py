@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 
 from kvmha import alert
 from kvmha.actions.admission import safety
@@ -13,31 +14,23 @@ from kvmha.actions.guest_config import failures
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data.live_cluster import read_definition
 from kvmha.cluster.description import backup_settings
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.features.backup import last_backup
 from kvmha.features.site import arrival
 from kvmha.features.site.guest_claim import claim_guest
 from kvmha.features.site.home_disks import find_at
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.site_messages import HomeGuest
+from kvmha.policy.claims import ClaimKind
+from kvmha.policy.site_messages import Arrival, HomeGuest
 from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import Absence, Taken, Watch, format_twice, is_meant, is_over
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.pacemaker import absences, cib
-from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, target_role
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from contextlib import AbstractContextManager
-
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.host import Host
-    from kvmha.policy.claims import ClaimKind
-    from kvmha.policy.site_messages import Arrival
-    from kvmha.tools.pacemaker.cib import Document, Element
+from kvmha.tools.pacemaker.cib import Document, Element, kept_stopped, own_properties, target_role
 
 CLEAR_TIMEOUT_S = 120.0
 

@@ -5,28 +5,23 @@ Invariant: only backups of the guest's present absence are copied, and only afte
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Sequence
 
 from kvmha.actions.backup_store import catalog, cluster_records, differences
 from kvmha.actions.backup_store.repository import open_repository
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.features.site import pull
+from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.pull_disks import FAILURES
-from kvmha.features.site.pull_round import CURRENT, FAILED, LEFT, UPDATED, PullOutcome
+from kvmha.features.site.pull_round import CURRENT, FAILED, LEFT, UPDATED, PullOutcome, PullResult
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import READ
+from kvmha.policy.site_messages import HomeGuest
 from kvmha.policy.site_switch import Taken, find_departure, is_over, is_same_time
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, with_remedy, without_subject
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.features.site.home_cluster import HomeCluster
-    from kvmha.features.site.pull_round import PullResult
-    from kvmha.policy.site_messages import HomeGuest
-    from kvmha.policy.stored_backups import Backup
 
 
 def name_guest(guest: HomeGuest) -> Taken:

@@ -6,11 +6,12 @@ Invariant: a disk gets differences only if its mark, or a comparison, shows that
 from __future__ import annotations
 
 import functools
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import safety
 from kvmha.actions.backup_store import catalog, cluster_records, differences, disk_comparison, store, stored_disks
-from kvmha.actions.backup_store.changes_receiver import ChangesReceiver
+from kvmha.actions.backup_store.changes_receiver import ChangesReceiver, Received
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data import overwritten_disks
@@ -20,27 +21,20 @@ from kvmha.errors import UserError
 from kvmha.features.site import arrival, last_changes, pull
 from kvmha.features.site.disk_writes import read_mark
 from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
+from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, DiskMark, judge_mark
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.site_switch import is_same_time
+from kvmha.policy.site_messages import HomeGuest
+from kvmha.policy.site_switch import Absence, is_same_time
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise
-from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped
+from kvmha.tools.pacemaker.cib import Element, kept_stopped
+from kvmha.tools.restic import Restic
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.actions.backup_store.changes_receiver import Received
     from kvmha.features.site.home_cluster import HomeCluster
-    from kvmha.policy.disk_marks import DiskMark
-    from kvmha.policy.site_messages import HomeGuest
-    from kvmha.policy.site_switch import Absence
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.restic import Restic
 
 
 class WritePlan(Record):

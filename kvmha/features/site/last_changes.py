@@ -6,20 +6,16 @@ copied as any other.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.backup_store import catalog, store
 from kvmha.actions.backup_store.changes_receiver import ChangesReceiver
 from kvmha.actions.backup_store.repository import refuse_unwritable
 from kvmha.features.backup.last_backup import SHUTTING_DOWN
 from kvmha.features.site.pull import Puller
 from kvmha.features.site.pull_disks import FAILURES
+from kvmha.features.site.standby import Standby
 from kvmha.policy.sent_changes import PREFIX
+from kvmha.policy.site import Replica
 from kvmha.remedy import without_subject
-
-if TYPE_CHECKING:
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import Replica
 
 UNUSABLE = (*FAILURES, ValueError)
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from kvmha.cluster.description import parsers
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandMissing
+from kvmha.features.site.standby import Standby
+from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy import sent_changes
@@ -18,11 +20,6 @@ from kvmha.remedy import about, join, with_remedy
 from kvmha.tools import ssh
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from typing import Any
-
-    from kvmha.features.site.standby import Standby
-    from kvmha.host import Host
     from kvmha.tools.ssh import Unreached
 
 COMMAND = ("kvmha", "site", "answer")

@@ -7,29 +7,22 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
-from kvmha.actions.backup_store.stored_guest import read_priority, sort_for_arrival
+from kvmha.actions.backup_store.stored_guest import StoredGuest, read_priority, sort_for_arrival
 from kvmha.errors import UserError
 from kvmha.features.site import arrival, busy_replicas, pull, replica_checks, switch
 from kvmha.features.site.earlier_point import EarlierPoints
-from kvmha.features.site.link import refuse_alive
+from kvmha.features.site.link import Link, refuse_alive
+from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.nodes import parallel
 from kvmha.policy import site_switch
-from kvmha.policy.site import REPLICA, TAKEN, TAKING, age_s
+from kvmha.policy.site import REPLICA, TAKEN, TAKING, Replica, age_s
 from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
 from kvmha.record import Record
 from kvmha.remedy import with_subject
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.features.site.link import Link
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import Replica
 
 REPOSITORY_TIMEOUT_S = 10.0
 

@@ -6,11 +6,13 @@ import itertools
 import json
 import os
 import shutil
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from xml.etree import ElementTree
 
 from kvmha import running_command
 from kvmha.actions.admission import definition, libvirt_access
-from kvmha.actions.backup_store.new_home import adapt_guest
+from kvmha.actions.backup_store.new_home import AdaptedGuest, adapt_guest
+from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.actions.pools import encryption
 from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.cluster.state import site_state
@@ -26,26 +28,16 @@ from kvmha.policy import site_records
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.pools import FULL_PERCENT, PoolUse
-from kvmha.policy.site import TAKEN, ReplicaDisk, list_disk_names
+from kvmha.policy.site import TAKEN, Replica, ReplicaDisk, SiteState, list_disk_names
 from kvmha.policy.site_switch import STARTED
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
-from kvmha.tools.domain.disks import parse_hard_disks, read_disk
+from kvmha.tools.domain.disks import Disk, parse_hard_disks, read_disk
+from kvmha.tools.libvirt.definitions import KeptDomain
 from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_img, qemu_io
-from kvmha.tools.restic import RepositoryMissingError
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from xml.etree import ElementTree
-
-    from kvmha.actions.backup_store.new_home import AdaptedGuest
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.policy.site import Replica, SiteState
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.libvirt.definitions import KeptDomain
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import RepositoryMissingError, Restic
 
 FORMAT = "qcow2"
 

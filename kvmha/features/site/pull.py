@@ -7,35 +7,28 @@ from __future__ import annotations
 
 import contextlib
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha import system_log
 from kvmha.actions.backup_store import catalog, differences, restore_checks
+from kvmha.actions.backup_store.changes_receiver import Received
 from kvmha.actions.backup_store.repository import open_repository
-from kvmha.actions.backup_store.stored_guest import parse_stored_guest, read_guest_files
+from kvmha.actions.backup_store.stored_guest import StoredGuest, parse_stored_guest, read_guest_files
 from kvmha.actions.pools import encryption
 from kvmha.errors import UserError
 from kvmha.features.site import pull_disks, replica_checks, replica_files
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate, UpdateError
+from kvmha.features.site.standby import Standby
+from kvmha.host import Host
 from kvmha.policy import site_pull
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.formats import format_duration
 from kvmha.policy.pulled_backups import count_data, format_foreign
-from kvmha.policy.site import REPLICA, TAKING
+from kvmha.policy.site import REPLICA, TAKING, Replica, SiteSettings
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
 from kvmha.tools.domain import parse_identity
-from kvmha.tools.restic import ResticError
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.actions.backup_store.changes_receiver import Received
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.features.site.standby import Standby
-    from kvmha.host import Host
-    from kvmha.policy.site import Replica, SiteSettings
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import Restic, ResticError
 
 _last_pulled: dict[str, StoredGuest] = {}
 """By this site's repository, the guest of the last pull: a switch needs it next, while the guest is down."""

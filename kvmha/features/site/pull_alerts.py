@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
 
 from kvmha import alert
+from kvmha.features.site.standby import Standby
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
 from kvmha.policy.site import REPLICA, TAKING
 from kvmha.policy.site_status import NOT_BACKED_UP
 from kvmha.policy.site_switch import format_continuation
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    from kvmha.features.site.standby import Standby
 
 
 def send_alerts(standby: Standby) -> None:

@@ -10,24 +10,22 @@ from __future__ import annotations
 import functools
 from typing import TYPE_CHECKING, Any
 
+from kvmha.actions.backup_store.changes_receiver import Received
 from kvmha.actions.backup_store.differences import Comparison, write_differences
 from kvmha.errors import UserError
+from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy.disk_marks import SAME, UNSEEN
-from kvmha.policy.site import list_disks
+from kvmha.policy.disk_marks import SAME, UNSEEN, DiskMark
+from kvmha.policy.pulled_backups import DiskChange
+from kvmha.policy.site import Replica, list_disks
 from kvmha.policy.site_pull import format_uuid
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import without_subject
+from kvmha.tools.domain.disks import Disk
+from kvmha.tools.restic import Restic
 
 if TYPE_CHECKING:
-    from kvmha.actions.backup_store.changes_receiver import Received
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.disk_marks import DiskMark
-    from kvmha.policy.pulled_backups import DiskChange
-    from kvmha.policy.site import Replica
-    from kvmha.policy.stored_backups import Backup
     from kvmha.record import FieldOf
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.restic import Restic
 
 FAILURES = (UserError, CommandError, OSError)
 

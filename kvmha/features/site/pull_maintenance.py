@@ -2,30 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from kvmha import alert
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.features.backup import machine_backup
 from kvmha.features.backup.maintenance import Maintenance
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.pull_round import FAILED, UPDATED, PullOutcome
+from kvmha.features.site.standby import Standby
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
 from kvmha.policy.backup_plan import ClusterBackups
+from kvmha.policy.backup_records import UpkeepRecord
 from kvmha.policy.backup_upkeep import RETRY_S
-from kvmha.policy.site import REPLICA, describe_pulled
+from kvmha.policy.site import REPLICA, Replica, SiteState, describe_pulled
 from kvmha.policy.site_status import NOT_BACKED_UP
 from kvmha.remedy import without_subject
+from kvmha.tools.restic import Restic
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.backup_records import UpkeepRecord
-    from kvmha.policy.site import Replica, SiteState
     from kvmha.record import FieldOf
-    from kvmha.tools.restic import Restic
 
 
 def back_up_guests(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:

@@ -4,33 +4,31 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from kvmha.actions.backup_store import catalog, differences
 from kvmha.actions.backup_store.repository import refuse_missing_programs
+from kvmha.actions.backup_store.stored_guest import StoredGuest
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.cluster.description import backup_settings, cluster_yaml
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError, no_such
 from kvmha.features.site import pull, replica_checks, replica_files
 from kvmha.features.site.pull_disks import FAILURES
+from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.pulled_backups import NAME
-from kvmha.policy.site import REPLICA, TAKING, Replica
+from kvmha.policy.site import REPLICA, TAKING, Replica, SiteState
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.tools.restic import RepositoryMissingError
 from kvmha.tools.restic.errors import PROGRAM as RESTIC
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.cluster.description.fields import ClusterDescription
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import SiteState
     from kvmha.record import FieldOf
 
 

@@ -2,18 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
 
-from kvmha.actions.command_frame.frame import operate
-from kvmha.features.site.pull_round import FAILED, UPDATED
+from kvmha.actions.command_frame.frame import Operation, operate
+from kvmha.features.site.pull_round import FAILED, UPDATED, PullOutcome
+from kvmha.host import Host
 from kvmha.tools.systemd import background
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.features.site.pull_round import PullOutcome
-    from kvmha.host import Host
 
 
 def run_pull(

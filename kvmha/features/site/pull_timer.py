@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.cluster.description import site_yaml
 from kvmha.errors import UserError
 from kvmha.features.site import double_run, link, pull_alerts, pull_maintenance
 from kvmha.features.site.pull_disks import FAILURES
-from kvmha.features.site.pull_round import FAILED, LEFT, PullOutcome, PullRound
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.features.site.pull_round import PullResult
-    from kvmha.features.site.standby import Standby
+from kvmha.features.site.pull_round import FAILED, LEFT, PullOutcome, PullResult, PullRound
+from kvmha.features.site.standby import Standby
 
 
 def has_turn(standby: Standby) -> bool:

@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.actions.backup_store import catalog
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.cluster.state.site_state import read_watch
 from kvmha.errors import UserError, no_such
 from kvmha.features.site import arrival, home, home_copies
+from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.link import Link, SiteError, refuse_alive
 from kvmha.host import CommandError
 from kvmha.policy.site_messages import WRITE, Arrival, HomeGuest
-from kvmha.policy.site_switch import HOME, find_departure, is_meant, note_taken
+from kvmha.policy.site_switch import HOME, Taken, find_departure, is_meant, note_taken
+from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.features.site.home_cluster import HomeCluster
-    from kvmha.policy.site_switch import Taken
-    from kvmha.policy.stored_backups import Backup
 
 REPOSITORY_TIMEOUT_S = 30.0
 

@@ -5,16 +5,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
-from kvmha.host import CommandError
+from kvmha.features.site.standby import Standby
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.features.site.standby import Standby
-    from kvmha.host import Host
 
 MARKS = "/run/kvmha/rehearsals"
 """A file for each rehearsal, which has the id of its process as its name, and is locked for as long as that runs."""

@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha import dates
 from kvmha.cluster.html.rendering import render
-from kvmha.policy.backup_records import ANSWERS, BOOTED
+from kvmha.features.site.rehearsal_run import RehearsedGuest
+from kvmha.features.site.standby import Standby
+from kvmha.policy.backup_records import ANSWERS, BOOTED, ProofRecord
 from kvmha.policy.site import format_loss
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.features.site.rehearsal_run import RehearsedGuest
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.backup_records import ProofRecord
 
 FOLDER = "/var/lib/kvmha/site"
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from kvmha.actions.backup_store.new_home import adapt_guest
 from kvmha.actions.backup_store.served_disks import served_disks
@@ -23,20 +23,15 @@ from kvmha.errors import UserError, no_such
 from kvmha.features.site import pull
 from kvmha.features.site.earlier_point import EarlierPoints
 from kvmha.features.site.rehearsal import marked_rehearsal
+from kvmha.features.site.standby import Standby
 from kvmha.policy.backup_records import FAILED, ProofRecord
-from kvmha.policy.site import REPLICA, Rehearsal, Replica, age_s
+from kvmha.policy.site import REPLICA, Rehearsal, Replica, SiteState, age_s
 from kvmha.policy.site_pull import format_pull_condition
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.storage import layers
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import SiteState
 
 WAIT_S = 600.0
 """Seconds to wait for a pull that has a replica."""

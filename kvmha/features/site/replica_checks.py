@@ -7,7 +7,7 @@ guest that may have run here are its newest data, and are never compared.
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping
 
 from kvmha import alert, system_log
 from kvmha.actions.backup_store import catalog, disk_comparison, stored_disks
@@ -15,20 +15,15 @@ from kvmha.actions.backup_store.repository import open_repository
 from kvmha.errors import UserError
 from kvmha.features.site.disk_writes import read_peer_mark
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
+from kvmha.features.site.standby import Standby
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_marks
 from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN
+from kvmha.policy.site import Replica
 from kvmha.policy.site_switch import UNDONE
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, without_subject
-from kvmha.tools.restic import QUERY_LIMIT, RepositoryLockedError
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import Replica
-    from kvmha.policy.stored_backups import Backup
-    from kvmha.tools.restic import Restic
+from kvmha.tools.restic import QUERY_LIMIT, RepositoryLockedError, Restic
 
 ALERT = "site-replica-damaged"
 

@@ -9,22 +9,18 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping
 
 from kvmha.actions.backup_store import catalog
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.actions.backup_store.stored_guest import read_guest_files
 from kvmha.features.site.pull_disks import FAILURES
+from kvmha.features.site.standby import Standby
 from kvmha.firmware import copies
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
 from kvmha.stored_json import from_plain
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from kvmha.features.site.standby import Standby
 
 FOLDER = "/var/lib/kvmha/site/replicas"
 SUFFIX = ".tar.gz"

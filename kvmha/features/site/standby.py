@@ -6,27 +6,25 @@ A replica is only disks and a record. It becomes a guest of this site by ``start
 from __future__ import annotations
 
 import abc
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
+from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.errors import no_such
 from kvmha.features.site.disk_writes import read_mark
 from kvmha.features.site.guest_claim import claim_guest
+from kvmha.host import Host
 from kvmha.policy import disk_marks
-from kvmha.policy.claims import READ
+from kvmha.policy.backup_plan import BackupSettings
+from kvmha.policy.claims import READ, ClaimKind
+from kvmha.policy.site import Replica, ReplicaDisk, SiteSettings, SiteState
+from kvmha.policy.stored_backups import Backup
+from kvmha.tools.domain.disks import Disk
+from kvmha.tools.restic import Restic
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from contextlib import AbstractContextManager
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.host import Host
-    from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.claims import ClaimKind
-    from kvmha.policy.site import Replica, ReplicaDisk, SiteSettings, SiteState
-    from kvmha.policy.stored_backups import Backup
     from kvmha.record import FieldOf
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.restic import Restic
 
 
 class Standby(abc.ABC):

@@ -6,32 +6,24 @@ Invariant: a replica is started only once its disks hold the backup with which i
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
-from kvmha.actions.backup_store.stored_guest import read_priority, sort_for_arrival
+from kvmha.actions.backup_store.stored_guest import StoredGuest, read_priority, sort_for_arrival
 from kvmha.errors import UserError, no_such
 from kvmha.features.site import arrival, double_run, pull, replica_checks
 from kvmha.features.site.earlier_point import EarlierPoints
 from kvmha.features.site.last_changes import ReplicaListener
-from kvmha.features.site.link import SiteError
+from kvmha.features.site.link import Link, SiteError
+from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CONTROL
 from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
-from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
-from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE, clean_text
+from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Replica
+from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE, Arrival, HomeGuest, clean_text
 from kvmha.policy.site_pull import format_pull_condition
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_done, is_same_time, name_taken
 from kvmha.remedy import about, advise, join, with_remedy, with_subject, without_subject
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.actions.backup_store.stored_guest import StoredGuest
-    from kvmha.features.site.link import Link
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import Replica
-    from kvmha.policy.site_messages import Arrival, HomeGuest
 
 HOLD_WAIT_S = 900.0
 """Seconds to wait for a pull or a rehearsal that has the replica."""

@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.cluster.description import backup_settings, site_yaml
 from kvmha.errors import UserError
-from kvmha.host import CommandMissing
+from kvmha.features.site.standby import Standby
+from kvmha.host import CommandMissing, Host
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.site.standby import Standby
-    from kvmha.host import Host
 
 NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {site_yaml.PATH})"
 

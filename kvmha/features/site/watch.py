@@ -3,31 +3,27 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.site_state import read_watch
 from kvmha.errors import UserError
 from kvmha.features.site.link import Link
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError, try_to_hold
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE
-from kvmha.policy.site_messages import TAKEN_GUESTS, TELL
+from kvmha.policy.site_messages import TAKEN_GUESTS, TELL, Reply
 from kvmha.policy.site_records import format_record
-from kvmha.policy.site_switch import WATCH, Taken
+from kvmha.policy.site_switch import WATCH, Taken, Watch
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools import ssh
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from kvmha.cluster.description.fields import ClusterDescription
     from kvmha.features.site.home_cluster import HomeCluster
-    from kvmha.host import Host
-    from kvmha.policy.site_messages import Reply
-    from kvmha.policy.site_switch import Watch
 
 LOCK = "/run/kvmha/locks/site-watch.file"
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping, Sequence
 
 from kvmha.actions.backup_store import catalog, differences
 from kvmha.actions.backup_store.repository import open_repository
@@ -17,11 +17,12 @@ from kvmha.errors import UserError
 from kvmha.features.site import definition_changes, double_run, pull, replica_files, switch
 from kvmha.features.site.home import format_aside
 from kvmha.features.site.last_changes import LastBackupListener
-from kvmha.features.site.link import SiteError
+from kvmha.features.site.link import Link, SiteError
+from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.policy.disk_marks import SAME
-from kvmha.policy.site import REPLICA, RETURNING, format_loss
-from kvmha.policy.site_messages import BACK_UP, CHECK_RETURN, GUESTS, RESUME, WRITE, Arrival
+from kvmha.policy.site import REPLICA, RETURNING, Replica, format_loss
+from kvmha.policy.site_messages import BACK_UP, CHECK_RETURN, GUESTS, RESUME, WRITE, Arrival, HomeGuest
 from kvmha.policy.site_pull import note_failure
 from kvmha.policy.site_switch import (
     GIVEN_UP,
@@ -37,16 +38,8 @@ from kvmha.policy.site_switch import (
     is_same_time,
     name_taken,
 )
+from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, join, with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-
-    from kvmha.features.site.link import Link
-    from kvmha.features.site.standby import Standby
-    from kvmha.policy.site import Replica
-    from kvmha.policy.site_messages import HomeGuest
-    from kvmha.policy.stored_backups import Backup
 
 
 def check_back(

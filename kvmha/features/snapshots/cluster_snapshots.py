@@ -2,28 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_data import removed_snapshots, snapshot_volumes, thin_replicas
 from kvmha.errors import UserError, no_such
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.nodes import own_name
 from kvmha.policy.claims import READ
-from kvmha.policy.disk_snapshots import BACKUP, UNDO, DiskSnapshot, join_parts
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
+from kvmha.policy.disk_snapshots import BACKUP, UNDO, DiskSnapshot, ImageSnapshot, join_parts
 from kvmha.record import Record
 from kvmha.remedy import about, advise, without_subject
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-    from kvmha.policy.disk_snapshots import ImageSnapshot
-    from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.pacemaker.cib import Document
 
 
 class ListedSnapshot(Record):

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.actions.command_frame import claims, guest_watch
 from kvmha.actions.guest_data.live_cluster import are_guests_moved
 from kvmha.features.snapshots.reversible_restore import ABORT
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import backup_plan
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.tools.pacemaker.cib import kept_stopped
+from kvmha.tools.pacemaker.cib.undo_snapshots import Note
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.tools.pacemaker.cib.undo_snapshots import Note
 
 UNIT = "kvmha-abort-restore"
 

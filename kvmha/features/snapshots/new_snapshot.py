@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import secrets
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from kvmha import system_log
 from kvmha.actions.admission.author import list_author_variables
@@ -18,22 +18,17 @@ from kvmha.actions.pools import held_disks
 from kvmha.features.snapshots import snapshot_images, snapshot_records
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import disk_snapshots
 from kvmha.policy.claims import READ
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, KEEP_LIMIT_PERCENT, UNDO, DiskSnapshot
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 BEGUN = "/var/lib/kvmha/snapshots-begun"
 """Has a file for each guest in whose images this node makes a snapshot, with its id.

@@ -2,26 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.guest_config import change, renamed_definition
-from kvmha.actions.guest_config.guest_store import GuestStore
+from kvmha.actions.guest_config.change import GuestChange
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.actions.guest_data import guest_files, live_cluster
 from kvmha.errors import UserError
+from kvmha.features.snapshots.snapshot_records import SnapshotRecord
 from kvmha.firmware import paths
-from kvmha.host import CommandError
-from kvmha.policy.disk_snapshots import UNDO
+from kvmha.host import CommandError, Host
+from kvmha.policy.disk_snapshots import UNDO, DiskSnapshot
 from kvmha.remedy import about
 from kvmha.tools.domain import boot_order, differences, drives, moved_definition, new_machine
 from kvmha.tools.domain.disks import parse_hard_disks
-
-if TYPE_CHECKING:
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.snapshots.snapshot_records import SnapshotRecord
-    from kvmha.host import Host
-    from kvmha.policy.disk_snapshots import DiskSnapshot
-    from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.pacemaker.cib import Document
 
 
 def find_definition(document: Document, guest: str, record: SnapshotRecord) -> str:

@@ -8,35 +8,27 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.admission import safety
-from kvmha.actions.command_frame.frame import UnfinishedError, operate
+from kvmha.actions.command_frame.frame import Operation, UnfinishedError, operate
 from kvmha.actions.guest_config import generation_id
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data import overwritten_disks
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
-from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots
+from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, ListedSnapshot
 from kvmha.features.snapshots.new_snapshot import log_snapshot
 from kvmha.features.snapshots.restored_definition import RestoredDefinition, describe_changes
 from kvmha.features.snapshots.snapshot_restore import WITH_DEFINITION, SnapshotRestore, choose_snapshot
 from kvmha.features.snapshots.undo_snapshot import KeptState, Replaced, UndoSnapshot
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import UNDO
 from kvmha.record import Record
 from kvmha.remedy import about, advise, join, without_subject
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.snapshots.cluster_snapshots import ListedSnapshot
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.pacemaker.cib import Document, kept_stopped
 
 ABORT = "--abort"
 

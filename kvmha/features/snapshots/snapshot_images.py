@@ -8,36 +8,28 @@ from __future__ import annotations
 import contextlib
 import math
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.actions.command_frame import guest_watch
+from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_data import live_cluster, overwritten_disks
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import disk_snapshots
-from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, ImageSnapshot
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.domain import parse_tree
-from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.running_snapshots import RunningSnapshots
+from kvmha.tools.pacemaker.cib import Document
 from kvmha.tools.qemu import internal_snapshots, qemu_img
-from kvmha.tools.qemu.internal_snapshots import INFO_TIMEOUT_S, SnapshotImage
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.disk_snapshots import ImageSnapshot
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.pacemaker.cib import Document
-    from kvmha.tools.qemu.internal_snapshots import ImageInfo
+from kvmha.tools.qemu.internal_snapshots import INFO_TIMEOUT_S, ImageInfo, SnapshotImage
 
 URI = "qemu:///system"
 LIBVIRT_TIMEOUT_S = 30.0

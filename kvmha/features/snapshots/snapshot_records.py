@@ -9,31 +9,26 @@ import contextlib
 import functools
 import json
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping
+from typing import TypeVar
 
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_data import guest_files, live_cluster
 from kvmha.actions.guest_data.removed_snapshots import RECORDS, remove_record
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
+from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.firmware import copies
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools import libvirt
 from kvmha.tools.domain import DomainXmlError, parse_identity
+from kvmha.tools.pacemaker.cib import Document
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-    from typing import TypeVar
-
-    from kvmha.features.snapshots.snapshot_images import GuestImages
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.tools.pacemaker.cib import Document
-
-    T = TypeVar("T")
+T = TypeVar("T")
 
 FORMAT = 1
 INDEX = "snapshot.json"

@@ -9,49 +9,41 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from kvmha.actions.command_frame import guest_watch
+from kvmha.actions.command_frame.frame import Operation
+from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_data import overwritten_disks, snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, advise_power_cut
 from kvmha.actions.guest_data.live_cluster import find_params
+from kvmha.actions.guest_data.overwritten_disks import GuestDisk
+from kvmha.actions.guest_data.thin_replicas import ReplicatedDisk
 from kvmha.actions.pools import held_disks, waiting_writes
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError, advise_again
 from kvmha.features.snapshots import snapshot_images
-from kvmha.features.snapshots.cluster_snapshots import find_node
+from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, ListedSnapshot, find_node
+from kvmha.features.snapshots.restored_definition import RestoredDefinition
 from kvmha.features.snapshots.snapshot_images import GuestImages
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.access import UNREACHED, NodeAccess
-from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, join_parts
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, DiskSnapshot, join_parts
+from kvmha.policy.pools import PoolDisk
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.block import lvm
+from kvmha.tools.block.lvm import ThinPool
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint, pool_disks
+from kvmha.tools.pacemaker.cib import Document, kept_stopped, move_constraint, pool_disks
+from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.qemu.qemu_nbd import STEP
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.actions.command_frame.progress import Say
-    from kvmha.actions.guest_data.overwritten_disks import GuestDisk
-    from kvmha.actions.guest_data.thin_replicas import ReplicatedDisk
-    from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, ListedSnapshot
-    from kvmha.features.snapshots.restored_definition import RestoredDefinition
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.disk_snapshots import DiskSnapshot
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.block.lvm import ThinPool
-    from kvmha.tools.pacemaker.cib import Document
-    from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 
 STOP_LIMIT_S = 1800.0
 

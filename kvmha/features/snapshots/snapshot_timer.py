@@ -7,40 +7,33 @@ from __future__ import annotations
 
 import contextlib
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.guest_data import live_cluster, pool_room
+from kvmha.actions.guest_data.snapshot_create import NewSnapshot
+from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
 from kvmha.actions.guest_data.thin_replicas import NotThinError
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.snapshots import interrupted_restores, new_snapshot
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecords
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.lock import HeldError
 from kvmha.ocf import state_file
 from kvmha.policy import backup_plan, disk_snapshots
-from kvmha.policy.disk_snapshots import TIMER, UNDO, UNDO_KEPT_S
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disk_snapshots import TIMER, UNDO, UNDO_KEPT_S, DiskSnapshot, ImageSnapshot
 from kvmha.policy.thin_room import TIGHT_PERCENT
 from kvmha.policy.units import parse_duration
+from kvmha.tools.block.lvm import ThinPool
 from kvmha.tools.block.thin_pools import NO_SPACE_TIMEOUT
 from kvmha.tools.pacemaker import cib, pacemaker_errors
-from kvmha.tools.pacemaker.cib import kept_stopped, undo_snapshots
+from kvmha.tools.pacemaker.cib import Document, kept_stopped, undo_snapshots
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 from kvmha.tools.systemd import timer_rest
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.actions.guest_data.snapshot_create import NewSnapshot
-    from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.disk_snapshots import DiskSnapshot, ImageSnapshot
-    from kvmha.tools.block.lvm import ThinPool
-    from kvmha.tools.pacemaker.cib import Document
 
 STATE_FILE = "pools-with-snapshots"
 """Of a nearly full pool with a snapshot of a person: the percent ``used`` at the last run."""

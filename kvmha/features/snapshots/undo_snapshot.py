@@ -5,18 +5,22 @@ Its record has the definition and the firmware only as far as the restore replac
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha import dates
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data import thin_replicas
+from kvmha.actions.guest_data.snapshot_create import SnapshotMaker
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.snapshots import new_snapshot, snapshot_records, snapshot_restore
+from kvmha.features.snapshots.new_snapshot import ImageMaker
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disk_snapshots import UNDO, UNDO_DAYS, UNDO_KEPT_S
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
@@ -25,15 +29,6 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import undo_snapshots
 from kvmha.tools.pacemaker.cib.kept_stopped import Undo
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.actions.guest_data.snapshot_create import SnapshotMaker
-    from kvmha.features.snapshots.new_snapshot import ImageMaker
-    from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 KEPT_FOR = f"{UNDO_DAYS} days"
 

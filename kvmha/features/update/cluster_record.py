@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import update_record
+from kvmha.host import Host
+from kvmha.policy.update_run import UpdateRun
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.update_run import UpdateRun
 
 
 def read(host: Host) -> UpdateRun | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Sequence
 
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import operate
@@ -10,6 +10,8 @@ from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.drain import CLAIM_WAIT_S, Drain, claim_node, name_other_domains, plan_drain, undrain
 from kvmha.features.migration.migrate import plan_migration, run_migration
+from kvmha.features.migration.supervision import Reporter
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE, READ, describe
@@ -17,12 +19,6 @@ from kvmha.policy.migration_preflight import RETURNS
 from kvmha.remedy import about, without_subject
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from kvmha.features.migration.supervision import Reporter
-    from kvmha.host import Host
 
 IDLE_LIMIT_S = 600.0
 """Seconds for moves to end that an interrupted run has left under way."""

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.errors import UserError
 from kvmha.features.update import cluster_record, node_membership
 from kvmha.features.update.guest_moves import IDLE_LIMIT_S
 from kvmha.host import CommandError
 from kvmha.nodes import readiness
-from kvmha.policy.update_run import RUNNING, STOPPED
+from kvmha.nodes.access import NodeAccess
+from kvmha.policy.update_run import RUNNING, STOPPED, UpdateRun
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon, crm_resource
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.update_run import UpdateRun
 
 UNIT = "kvmha-update"
 """The service in which another node goes on with the update."""

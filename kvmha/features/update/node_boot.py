@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from kvmha.nodes.access import NodeAccess
 
 QUERY_TIMEOUT_S = 30.0
 

@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError
 from kvmha.host import CommandError
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import fencing_proof, update_run
 from kvmha.policy.package_updates import INSTALL_UNIT
-from kvmha.policy.update_run import NodeNetwork, find_network_loss
+from kvmha.policy.update_run import NodeNetwork, UpdateRun, find_network_loss
 from kvmha.remedy import about, advise
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import crm_mon
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.update_run import UpdateRun
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
 
 QUERY_TIMEOUT_S = 30.0
 

@@ -4,22 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.errors import UserError
 from kvmha.features.update import node_boot
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Completed
-from kvmha.policy.package_updates import INSTALL_UNIT
+from kvmha.nodes.access import NodeAccess
+from kvmha.policy.package_updates import INSTALL_UNIT, PackageManager, PackageUpdate
 from kvmha.policy.program_version import parse_version
 from kvmha.remedy import about
 from kvmha.tools.packages import apt, dnf, zypper
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.package_updates import PackageManager, PackageUpdate
 
 MANAGERS = (apt.MANAGER, zypper.MANAGER, dnf.MANAGER)
 

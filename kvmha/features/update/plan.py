@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.state import cluster_source, preconditions, service_targets
 from kvmha.errors import UserError, no_such
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.drain import plan_drain
 from kvmha.features.update import node_packages
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import drill_gates, package_updates
+from kvmha.policy.drill_gates import Gate
 from kvmha.policy.update_plan import DEFAULT_BOOT_S, NodeUpdatePlan, order_nodes
 from kvmha.remedy import without_subject
+from kvmha.tools.network.service_clients import ProbeTarget
 from kvmha.tools.pacemaker import cib, crm_mon
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from kvmha.host import Host
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.drill_gates import Gate
-    from kvmha.tools.network.service_clients import ProbeTarget
 
 STATUS_TIMEOUT_S = 30.0
 

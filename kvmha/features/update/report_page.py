@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.html.rendering import render
 from kvmha.policy import update_run
 from kvmha.policy.formats import format_duration
-
-if TYPE_CHECKING:
-    from kvmha.policy.update_run import NodeUpdate, UpdateRun
+from kvmha.policy.update_run import NodeUpdate, UpdateRun
 
 
 def render_html(run: UpdateRun, now: float) -> str:

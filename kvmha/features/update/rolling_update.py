@@ -2,34 +2,29 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Callable, Sequence
+from typing import Final, Literal
 
 from kvmha import alert
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.alert import Alert
 from kvmha.cluster.state import preconditions
 from kvmha.errors import UNCHANGED, UserError
 from kvmha.features.drill import orphaned
+from kvmha.features.migration.supervision import Reporter
 from kvmha.features.update import cluster_record, handover, node_membership
 from kvmha.features.update import plan as update_plan
 from kvmha.features.update.runner import UpdateRunner
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.interruption import Interruptible
 from kvmha.nodes import lock, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import update_run
+from kvmha.policy.update_plan import NodeUpdatePlan
 from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.network import service_clients
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.actions.command_frame.frame import Operation
-    from kvmha.features.migration.supervision import Reporter
-    from kvmha.host import Host
-    from kvmha.policy.update_plan import NodeUpdatePlan
 
 # How an update ends well on this node; PLANNED is the end of a dry run.
 UpdateEnding = Literal[

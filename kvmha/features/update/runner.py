@@ -7,14 +7,16 @@ ended anywhere can be continued from any node.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.errors import UserError
+from kvmha.features.migration.supervision import Reporter
 from kvmha.features.update import cluster_record, node_boot, node_membership, node_packages
 from kvmha.features.update import plan as update_plan
 from kvmha.features.update.guest_moves import GuestMoves
 from kvmha.host import CommandError
 from kvmha.interruption import Undisturbed
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy import drill_gates
 from kvmha.policy.failover_timeline import longest_gap
 from kvmha.policy.formats import format_count, format_duration
@@ -30,19 +32,12 @@ from kvmha.policy.update_run import (
     STOPPED,
     WAITING,
     NodeUpdate,
+    UpdatePhase,
     UpdateRun,
     shorten_differences,
 )
 from kvmha.remedy import about, join, with_remedy
-from kvmha.tools.network.service_clients import Clients
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.features.migration.supervision import Reporter
-    from kvmha.nodes.access import NodeAccess
-    from kvmha.policy.update_run import UpdatePhase
-    from kvmha.tools.network.service_clients import ProbeTarget
+from kvmha.tools.network.service_clients import Clients, ProbeTarget
 
 DISKS_INTERVAL_S = 10.0
 

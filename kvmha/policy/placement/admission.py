@@ -9,6 +9,8 @@ in the same way, and apart: one that no plan covers takes nothing from the prote
 
 from __future__ import annotations
 
+from typing import Final, Literal
+
 from kvmha.policy.formats import format_list, format_mib
 from kvmha.policy.placement.host_fit import location_score, reasons_against
 from kvmha.policy.placement.hosts_and_guests import (
@@ -23,11 +25,7 @@ from kvmha.policy.replica import UP_TO_DATE
 from kvmha.record import Record
 from kvmha.remedy import about
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Final, Literal
-
-    AdmissionAct = Literal["admit", "refuse"]
+AdmissionAct = Literal["admit", "refuse"]
 
 ADMIT: Final = "admit"
 REFUSE: Final = "refuse"

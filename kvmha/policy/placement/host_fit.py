@@ -6,7 +6,7 @@ apart: those in guest and node alone (``static_reasons``), and those that depend
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
 
 from kvmha.policy import vlan_bridges
 from kvmha.policy.cluster_snapshot import INFINITY
@@ -20,9 +20,6 @@ from kvmha.policy.placement.hosts_and_guests import (
     PlacementReason,
 )
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
 
 MEMORY = "memory"
 CPUS = "cpus"

@@ -6,13 +6,10 @@ has takes no guest, and a guest of unknown size fits nowhere. An empty collectio
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
 from kvmha.policy.formats import format_list, format_mib
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 BASE_MIB = 160
 """What QEMU takes beside its guest's memory for its own code, heap and devices: an estimate on the high side, for a

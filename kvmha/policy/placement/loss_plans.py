@@ -7,8 +7,8 @@ asks Pacemaker.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from itertools import combinations
-from typing import TYPE_CHECKING
 
 from kvmha.policy.placement.host_fit import MEMORY, Bins, find_colocated, find_separations, host_room, static_reasons
 from kvmha.policy.placement.hosts_and_guests import (
@@ -21,9 +21,6 @@ from kvmha.policy.placement.hosts_and_guests import (
     StrandedGuest,
 )
 from kvmha.policy.placement.packing import STEPS, Packer, PackingItem
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 STEPS_OF_ALL = 4_000
 """How many placements the search may try for all plans together where the straight way does not place all."""

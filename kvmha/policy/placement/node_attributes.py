@@ -6,15 +6,10 @@ speaks against the other.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.policy import normalize
-from kvmha.policy.cluster_snapshot import GUEST
+from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node
 from kvmha.policy.formats import format_first
-
-if TYPE_CHECKING:
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-    from kvmha.policy.guest_needs import GuestNeeds
+from kvmha.policy.guest_needs import GuestNeeds
 
 NETWORK = "network"
 DEVICE = "device"

@@ -9,13 +9,10 @@ does not place all, a search with retreat does, which tries hosts that are alike
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.policy.placement.host_fit import Bins
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
 
 STEPS = 4000
 """How many placements one search tries. Two thousand guests on 32 hosts need 62 where all goes well."""

@@ -6,16 +6,13 @@ other plans that held before still do.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
 from kvmha.policy.formats import format_mib
 from kvmha.policy.placement.host_fit import MEMORY, static_reasons
 from kvmha.policy.placement.hosts_and_guests import LossPlan, Remedy, StrandedGuest
 from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan
 from kvmha.policy.placement.packing import CLOSE_SEARCH_ITEMS
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
 
 MOVES_TRIED = 6
 """How many moves are tried for one plan."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import Any
 
-from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot
+from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, Node, Resource
 from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.formats import format_list, format_mib
 from kvmha.policy.placement import node_attributes
@@ -17,12 +18,6 @@ from kvmha.policy.placement.hosts_and_guests import (
 )
 from kvmha.policy.server_rooms import list_dispensable
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
-    from kvmha.policy.cluster_snapshot import Node, Resource
 
 
 class Shortage(Record):

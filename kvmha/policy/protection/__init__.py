@@ -5,9 +5,10 @@ Invariant: what is not known is never said to be well.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.policy import run_state, stopped_resources
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection.data_points import judge_backup, judge_disks, judge_firmware
 from kvmha.policy.protection.fencing_point import STALE_PROOF_S, judge_fencing
 from kvmha.policy.protection.guests import as_watched, judge_guests, list_cluster_guests
@@ -32,11 +33,6 @@ from kvmha.policy.protection.resource_points import (
     judge_room,
 )
 from kvmha.policy.run_state import LibvirtAnswers
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
 
 __all__ = [
     "BAD",

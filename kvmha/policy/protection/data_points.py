@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kvmha.policy import (
@@ -23,8 +24,6 @@ from kvmha.policy.protection.records import (
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from kvmha.policy.protection.records import Level
 
 

@@ -5,18 +5,13 @@ A disk that is Secondary on all nodes is no fault: so are those of a stopped gue
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
 
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_list
 from kvmha.policy.protection.records import BAD, REDUCED, ProtectionPoint
-from kvmha.policy.replica import PRIMARY
+from kvmha.policy.replica import PRIMARY, Replica
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.replica import Replica
 
 NAME = "drbd roles"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 
 from kvmha.policy import (
     action_times,
@@ -14,21 +14,15 @@ from kvmha.policy import (
 )
 from kvmha.policy.action_queue import ActionQueue, find_action_limit
 from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
 from kvmha.policy.failover import FailureEvent
 from kvmha.policy.protection.records import (
     NOT_BACK,
     NOT_PROTECTED,
     GuestProtection,
 )
-from kvmha.policy.run_state import ClusterGuest
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.policy.cluster_snapshot import Resource
-    from kvmha.policy.run_state import RunState
-    from kvmha.policy.stopped_resources import StoppedResource
+from kvmha.policy.run_state import ClusterGuest, RunState
+from kvmha.policy.stopped_resources import StoppedResource
 
 
 def judge_guests(

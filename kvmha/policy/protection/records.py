@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy import (
     run_state,
 )
+from kvmha.policy.run_state import RunState
 from kvmha.record import Record
 from kvmha.remedy import Remedy, remedies_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from kvmha.policy.pool_state import PoolState
-    from kvmha.policy.run_state import RunState
     from kvmha.policy.site_status import SiteStatus
 
 

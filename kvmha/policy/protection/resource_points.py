@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.policy import (
@@ -26,13 +27,11 @@ from kvmha.policy.protection.records import (
     format_first_three,
 )
 from kvmha.policy.run_state import ClusterGuest, LibvirtAnswers
+from kvmha.policy.stopped_resources import StoppedResource
 from kvmha.remedy import advise, join, with_remedy
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
     from kvmha.policy.protection.records import Level
-    from kvmha.policy.stopped_resources import StoppedResource
 
 
 ENDED_BY_RESUME = (PAUSED_ON_PURPOSE, "paused after a revert to a snapshot", "suspended by the guest itself")

@@ -6,7 +6,7 @@ tells the two apart, and with expected_votes below what there are; both are said
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.policy.formats import format_list
 from kvmha.policy.quorum.votes import (
@@ -22,9 +22,6 @@ from kvmha.policy.quorum.votes import (
     whole_cluster,
 )
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 
 class PartVerdict(Record):

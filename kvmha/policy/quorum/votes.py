@@ -6,13 +6,10 @@ corosync-qnetd(8)).
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
 
 LOWEST = "lowest"
 HIGHEST = "highest"

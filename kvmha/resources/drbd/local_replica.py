@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.errors import UserError
-from kvmha.host import CommandError
-from kvmha.policy.peer_data import BEHIND, PARTED
+from kvmha.host import CommandError, Host
+from kvmha.policy.peer_data import BEHIND, PARTED, PeerDataAccount
 from kvmha.policy.redundancy import Redundancy, judge_redundancy
+from kvmha.policy.replica import Replica
 from kvmha.policy.split_brain import SplitReplica
 from kvmha.resources.drbd import peer_data_store, split_brain_mark
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration, generation
 from kvmha.tools.pacemaker import promotion_constraints
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.peer_data import PeerDataAccount
-    from kvmha.policy.replica import Replica
 
 QUERY_TIMEOUT_S = 20.0
 """Seconds for this node's kernel: the node may be busy booting."""

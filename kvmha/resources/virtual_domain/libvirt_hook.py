@@ -12,6 +12,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+from typing import NoReturn
 
 from kvmha.host import CommandError, Host
 from kvmha.ocf.agent import OcfError
@@ -24,10 +25,6 @@ from kvmha.resources.virtual_domain.drbd_disks import HOOK_PREFIX, for_each
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.network import bridges
 from kvmha.tools.qemu import qemu_process
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import NoReturn
 
 # Seconds; a busy node of the lab took 14 to promote two disks.
 PROMOTION_LIMIT = 80.0

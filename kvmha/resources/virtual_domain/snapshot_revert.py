@@ -9,18 +9,14 @@ Invariant: no image is touched for a guest that arrives, as its source has it op
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.ocf import state_file
 from kvmha.policy.disk_snapshots import IMAGE_PREFIX
 from kvmha.storage.guest_user import launcher_for
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import hook
 from kvmha.tools.qemu import qemu_block, qemu_block_commands, qemu_img
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 ARRIVING = "arriving"
 """The state file of a domain from the begin of its migration to this node until its QEMU is prepared."""

@@ -6,12 +6,9 @@ lsblk cannot tell: its type "crypt" also stands for dm-integrity and dm-verity, 
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.tools.block import block_device, thin_pools
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 ENCRYPTING = ("CRYPT-LUKS", "CRYPT-PLAIN-")
 """How the UUIDs begin that cryptsetup gives to such devices."""

@@ -6,17 +6,12 @@ import contextlib
 import json
 import re
 import tempfile
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
 from xml.parsers import expat
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.record import Record
 from kvmha.tools.block import dmsetup
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from kvmha.host import Host
 
 TIMEOUT_S = 60.0
 DELTA_TIMEOUT_S = 900.0

@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from typing import Any
 
+from kvmha.host import Host
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from typing import Any
-
-    from kvmha.host import Host
 
 MAPS_ARGV = ("multipathd", "show", "maps", "json")
 CONFIG_ARGV = ("multipathd", "show", "config")

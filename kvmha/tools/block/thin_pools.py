@@ -3,19 +3,14 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy import thin_layout
 from kvmha.policy.thin_layout import ThinLayout
 from kvmha.policy.thin_room import Space
 from kvmha.record import Record
 from kvmha.tools.block import block_device, dmsetup, lvm
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
 
 # Seconds after which a full pool fails the writes that wait; with 0 never. It is read when a pool becomes full.
 NO_SPACE_TIMEOUT = "/sys/module/dm_thin_pool/parameters/no_space_timeout"

@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import errno
-from typing import TYPE_CHECKING
+from typing import Any
 
+from kvmha.host import Host
 from kvmha.tools.ceph import cluster
-
-if TYPE_CHECKING:
-    from typing import Any
-
-    from kvmha.host import Host
 
 LONG_TIMEOUT_S = 3600.0
 """For what touches each object of an image."""

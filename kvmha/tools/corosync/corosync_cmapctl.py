@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.policy.node_facts import RoundTrip
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 PREFIX = "runtime.config.totem."
 ARGV = ("corosync-cmapctl", PREFIX)

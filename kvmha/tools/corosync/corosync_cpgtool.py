@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 CONTROLLER_GROUP = "crmd"
 """The process group of Pacemaker's controllers. A group is listed for as long as it has a member."""

@@ -9,7 +9,7 @@ addresses stays the same as the definition that was made from it.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from xml.etree.ElementTree import Element
 
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.device_pairs import disk_bus, name_companion, pair_devices
@@ -23,11 +23,8 @@ from kvmha.tools.domain.editor import (
     replace,
 )
 
-if TYPE_CHECKING:
-    from xml.etree.ElementTree import Element
-
-    Key = tuple[str, int]
-    """The type and the index of a controller."""
+Key = tuple[str, int]
+"""The type and the index of a controller."""
 
 ADDRESSED = (
     "disk",

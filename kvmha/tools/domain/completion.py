@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import itertools
 import re
+from collections.abc import Callable, Sequence
+from xml.etree.ElementTree import Element
 
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_identity, parse_tree
@@ -15,11 +17,6 @@ from kvmha.tools.domain.editor import (
     make,
     prepend,
 )
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from xml.etree.ElementTree import Element
 
 MACHINE_ALIAS = re.compile(r"(?:pc|q35|virt|microvm)?")
 """Machine types that mean the newest version of QEMU on the node that starts the guest; none is the same."""

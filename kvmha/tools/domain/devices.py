@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from xml.etree.ElementTree import Element
 
 from kvmha.policy.migration_devices import GuestDevice
 from kvmha.tools.domain import QEMU_ARGUMENTS, parse_tree
 from kvmha.tools.domain.disks import PATH_ATTRIBUTES, read_disks
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from xml.etree.ElementTree import Element
 
 IMMOVABLE_FORMATS = ("parallels", "qcow", "vdi", "vhdx", "vmdk", "vpc")
 """Formats of images that QEMU refuses to move, for reading too (seen with 7.2 and --only-migratable)."""

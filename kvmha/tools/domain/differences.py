@@ -6,7 +6,8 @@ What libvirt adds by itself to a definition that somebody wrote does not count: 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
+from xml.etree.ElementTree import Element
 
 from kvmha.remedy import about
 from kvmha.tools.domain import error_policy, find_attribute, parse_number, parse_tree
@@ -16,12 +17,8 @@ from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.domain.needs import find_host_devices
 from kvmha.tools.domain.sizes import forget_plugging
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from xml.etree.ElementTree import Element
-
-    Parts = dict[str, dict[str, str]]
-    """By the name of a setting or device, its values by their places in it."""
+Parts = dict[str, dict[str, str]]
+"""By the name of a setting or device, its values by their places in it."""
 
 NOT_COMPARED = ("name", "uuid", "metadata", "resource", "memory", "currentMemory", "devices", "emulator")
 

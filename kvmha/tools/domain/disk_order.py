@@ -5,7 +5,8 @@ libvirt gives a new disk the first free slot. If that is one that a card has lef
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
+from xml.etree.ElementTree import Element
 
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.addresses import ROOT_PORT, list_controllers
@@ -16,12 +17,8 @@ from kvmha.tools.domain.editor import (
     make,
 )
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from xml.etree.ElementTree import Element
-
-    Slot = tuple[int, int]
-    """The numbers of a PCI bus, and of a slot in it."""
+Slot = tuple[int, int]
+"""The numbers of a PCI bus, and of a slot in it."""
 
 SLOTS_OF_PC = range(2, 32)
 

@@ -8,16 +8,13 @@ Disks have no sources.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 from xml.etree import ElementTree
+from xml.etree.ElementTree import Element
 
 from kvmha.tools.domain import parse_tree, slot_numbers
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, name_network
 from kvmha.tools.domain.screens import without_listeners
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-    from xml.etree.ElementTree import Element
 
 WORD = r"[\w .:+-]*"
 """No path, and no comma, by which a value would become a further option of QEMU."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.tools.domain.editor import (
     DomainEditor,
@@ -10,9 +10,6 @@ from kvmha.tools.domain.editor import (
     prepend,
     remove,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
 
 FEATURES = (
     "relaxed",

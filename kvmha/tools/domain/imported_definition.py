@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
 from xml.etree import ElementTree
+from xml.etree.ElementTree import Element
 
-from kvmha.policy.foreign_machine import printable
+from kvmha.policy.foreign_machine import Card, Drive, Machine, PciAddress, printable
 from kvmha.policy.vlan_bridges import name_bridge
 from kvmha.tools.domain import slot_numbers
 from kvmha.tools.domain.proof_definition import AGENT
-
-if TYPE_CHECKING:
-    from xml.etree.ElementTree import Element
-
-    from kvmha.policy.foreign_machine import Card, Drive, Machine, PciAddress
 
 
 def name_machine_type(machine: Machine) -> str:

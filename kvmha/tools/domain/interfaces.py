@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from xml.etree.ElementTree import Element
 
 from kvmha.policy import vlan_bridges
 from kvmha.record import Record
@@ -14,9 +14,6 @@ from kvmha.tools.domain.editor import (
     remove,
     remove_parts,
 )
-
-if TYPE_CHECKING:
-    from xml.etree.ElementTree import Element
 
 SOURCE_ATTRIBUTES = {"bridge": "bridge", "network": "network", "direct": "dev"}
 """By type of an interface, the attribute of its source that names where it is plugged in."""

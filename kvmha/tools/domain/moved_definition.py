@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping
+from xml.etree.ElementTree import Element
 
 from kvmha.policy import vlan_bridges
 from kvmha.tools.domain import find_attribute, parse_tree
@@ -18,10 +19,6 @@ from kvmha.tools.domain.editor import (
 )
 from kvmha.tools.domain.interfaces import SOURCE_ATTRIBUTES
 from kvmha.tools.domain.new_machine import STORAGE_PARTS
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-    from xml.etree.ElementTree import Element
 
 ANY_NETWORK = "*"
 NO_NETWORK = "none"

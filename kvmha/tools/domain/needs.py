@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator
+from xml.etree.ElementTree import Element
 
 from kvmha.policy import normalize
 from kvmha.policy.guest_needs import GuestNeeds
@@ -10,10 +11,6 @@ from kvmha.tools.domain import parse_number, parse_tree
 from kvmha.tools.domain.disks import read_disks
 from kvmha.tools.domain.host_devices import list_host_devices, name_source
 from kvmha.tools.domain.memory import parse_vcpus
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-    from xml.etree.ElementTree import Element
 
 DRBD = "/dev/drbd"
 """How the devices of DRBD begin; where these are current is told by promotion scores."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import platform
 import uuid as uuids
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 from xml.etree import ElementTree
 
 from kvmha.tools.domain import find_attribute, parse_tree
@@ -23,9 +23,6 @@ from kvmha.tools.domain.editor import (
     replace,
 )
 from kvmha.tools.domain.screens import without_listeners
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
 
 MAC_PREFIX = "52:54:00"
 """The addresses that libvirt and QEMU give to guests."""

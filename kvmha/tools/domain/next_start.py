@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 from xml.etree import ElementTree
+from xml.etree.ElementTree import Element
 
 from kvmha.remedy import subject_of
 from kvmha.tools.domain import addresses, boot_order, differences, drives, find_attribute, interfaces, parse_tree
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus
 from kvmha.tools.domain.sizes import forget_plugging
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from xml.etree.ElementTree import Element
 
 LATER = "from its next start on"
 

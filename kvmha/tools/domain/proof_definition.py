@@ -5,16 +5,13 @@ Invariant: it has nothing that the guest has: no disk, device, network or file o
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 from xml.etree import ElementTree
+from xml.etree.ElementTree import Element
 
 from kvmha.tools.domain import parse_tree, slot_numbers
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.domain.memory import parse_memory
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from xml.etree.ElementTree import Element
 
 SETTINGS = ("os", "features", "cpu", "clock", "sysinfo", "pm")
 DEVICES = ("emulator", "controller", "video", "input")

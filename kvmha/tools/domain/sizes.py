@@ -6,7 +6,8 @@ neither lets a guest take more than it is counted with, whatever its system does
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from xml.etree.ElementTree import Element
 
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
@@ -18,10 +19,6 @@ from kvmha.tools.domain.editor import (
     remove,
 )
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus, size_kib
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from xml.etree.ElementTree import Element
 
 GIB = 1024
 """In MiB."""

@@ -7,12 +7,9 @@ guest sees it only where PCI Express does the hotplug, which has been ACPI's sin
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 from xml.etree import ElementTree
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from xml.etree.ElementTree import Element
+from xml.etree.ElementTree import Element
 
 NAMESPACE = "http://libvirt.org/schemas/domain/qemu/1.0"
 QEMU = f"{{{NAMESPACE}}}"

@@ -6,14 +6,11 @@ that was left behind touches nothing of the guest.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
 from xml.etree import ElementTree
+from xml.etree.ElementTree import Element
 
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.addresses import find_controller, find_place, list_controllers
-
-if TYPE_CHECKING:
-    from xml.etree.ElementTree import Element
 
 NAME = "kvmha-addresses"
 UUID = "6b766d68-6100-4000-8000-616464726573"

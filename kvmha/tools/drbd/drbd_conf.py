@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
-from kvmha.host import CommandError, CommandFailed, CommandMissing
+from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
 from kvmha.policy.network_links import normalize_address
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
-
 
 SECRET = "shared-secret"
 """The option that nobody else may read (drbd.conf(5)); drbdadm prints it like any other, on a line of its own."""

@@ -8,12 +8,9 @@ from __future__ import annotations
 import functools
 import os
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
+from kvmha.host import Host
 
 PLACES_ARGV = ("drbdadm", "--dry-run", "dump-md")
 """With a resource, prints the call of drbdmeta for each volume. It ends at the first that has no disk on this node."""

@@ -7,14 +7,10 @@ success. So it only gets the size, the bitmap is written in its place, and dump-
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.policy import byte_ranges
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.policy.byte_ranges import Ranges
+from kvmha.policy.byte_ranges import Ranges
 
 BITMAP_RATIO = 32_768
 """Bytes of a disk for each byte of a peer's bitmap: a bit for 4 KiB."""

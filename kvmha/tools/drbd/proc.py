@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.host import Host
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 PATH = "/proc/drbd"
 

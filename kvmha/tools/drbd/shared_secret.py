@@ -9,17 +9,13 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
+from kvmha.host import Host
 from kvmha.policy.peer_data import is_same_node
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, drbd_conf
 from kvmha.tools.drbd.drbd_conf import ALGORITHM, SECRET
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.host import Host
 
 PATH = "/etc/drbd.d/global_common.conf"
 

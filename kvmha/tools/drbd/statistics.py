@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from kvmha.host import Host
 from kvmha.record import Record
 from kvmha.tools.drbd import LOADED, TIMEOUT, events_argv
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
     from kvmha.policy.replica import DiskState, DrbdRole
 
 VOLUME_COUNTERS = ("written", "read", "al-writes", "bm-writes", "upper-pending", "lower-pending")

@@ -6,14 +6,10 @@ An agent logs its errors as ``DATE TIME ERROR: TEXT``, the cause first and "Plea
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.host import Completed
 from kvmha.tools.fencing.fence_agent import mask_secrets
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Completed
 
 ERROR_LIMIT = 130
 

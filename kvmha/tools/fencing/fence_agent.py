@@ -6,15 +6,11 @@ password shows in a list of processes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.host import Host
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
 
 SECRETS = "/var/lib/pacemaker/lrm/secrets"
 """Where a node keeps the values of options that stand in the CIB as ``lrm://`` (crm_resource's and crmsh's secrets)."""

@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.host import Host
 from kvmha.policy.node_facts import Watchdog
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
 
 SETTINGS = ("/etc/default/sbd", "/etc/sysconfig/sbd")
 """Debian's place, and that of the others."""

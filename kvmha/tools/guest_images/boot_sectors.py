@@ -7,14 +7,11 @@ from __future__ import annotations
 
 import struct
 import uuid
-from typing import TYPE_CHECKING
 
 from kvmha.policy.boot_choice import CAN, CANNOT, MAY, SHOULD, Chance, DiskContent, EfiLoader
 from kvmha.record import Record
 from kvmha.tools.guest_images import fat
-
-if TYPE_CHECKING:
-    from kvmha.tools.guest_images.fat import Read
+from kvmha.tools.guest_images.fat import Read
 
 SECTOR = 512
 CODE = 440

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.record import Record
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    Read = Callable[[int, int], bytes]
-    """Returns as many bytes as are asked for, from an offset on."""
+Read = Callable[[int, int], bytes]
+"""Returns as many bytes as are asked for, from an offset on."""
 
 MOST_FOLDER = 1 << 15
 """Bytes of a folder that are read: a thousand entries."""

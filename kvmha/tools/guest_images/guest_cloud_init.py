@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
 import yaml
 
 from kvmha.record import Record
 from kvmha.tools.guest_images.guestfs import launched, mount_linux, read_text
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
-    from typing import Any
 
 OFF = "/etc/cloud/cloud-init.disabled"
 

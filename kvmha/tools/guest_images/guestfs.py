@@ -7,15 +7,12 @@ import os
 import stat
 import tempfile
 import threading
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, BinaryIO
 
 from kvmha.host import CommandError
 from kvmha.record import Record
 from kvmha.tools.packages.system_modules import import_from_system
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
-    from typing import Any, BinaryIO
 
 PACKAGE = "python3-guestfs (python3-libguestfs on RHEL and SLES)"
 

@@ -9,18 +9,14 @@ import os
 import re
 import tempfile
 import uuid
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
+from typing import Any
 
+from kvmha.host import Host
 from kvmha.record import Record
 from kvmha.tools.guest_images import guest_cloud_init
 from kvmha.tools.guest_images.guest_cloud_init import CloudInit
 from kvmha.tools.guest_images.guestfs import WINDOWS, launched, mount_linux, read_text
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import Any
-
-    from kvmha.host import Host
 
 MACHINE_ID = "machine-id"
 HOST_KEYS = "ssh host keys"

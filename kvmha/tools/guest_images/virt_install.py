@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
+from kvmha.host import Host
 from kvmha.tools.domain.disk_elements import make_driver
 from kvmha.tools.domain.proof_definition import AGENT
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 PROGRAM = "virt-install"
 

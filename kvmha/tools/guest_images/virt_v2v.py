@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
 from xml.etree import ElementTree
 
+from kvmha.host import Host
 from kvmha.policy.vmware_devices import NOT_LINUX
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-
-    from kvmha.host import Host
 
 PROGRAM = "virt-v2v-in-place"
 

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from typing import Any
+from xml.etree.ElementTree import Element
 
 from kvmha.policy.formats import format_list
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute
 from kvmha.tools.domain.disks import Disk, read_disk
 from kvmha.tools.kubevirt.parts import describe_rest, pop, pop_all, pop_flag, take, to_label
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from typing import Any
-    from xml.etree.ElementTree import Element
 
 # What KubeVirt has for every guest: the buses, a console, a screen (virtctl vnc), and the guest agent's channel.
 NOT_NEEDED = (

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import Any
+from xml.etree.ElementTree import Element
 
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.kubevirt.devices import Devices, UploadedDisk
 from kvmha.tools.kubevirt.parts import describe_rest, pop, pop_all, pop_flag, take
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-    from xml.etree.ElementTree import Element
 
 # What is read elsewhere, KubeVirt decides for every guest, or only libvirt on this host has to know.
 NOT_NEEDED = (

@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import math
 import shlex
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from typing import Any
-
-    from kvmha.tools.kubevirt.devices import UploadedDisk
-    from kvmha.tools.kubevirt.domain import ConvertedDomain
+from kvmha.tools.kubevirt.devices import UploadedDisk
+from kvmha.tools.kubevirt.domain import ConvertedDomain
 
 VIRTUAL_MACHINE = "virtual-machine.yaml"
 MIGRATION_POLICY = "migration-policy.yaml"

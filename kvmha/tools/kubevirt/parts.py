@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Iterator
-    from xml.etree.ElementTree import Element
+from collections.abc import Container, Iterable, Iterator
+from xml.etree.ElementTree import Element
 
 
 def to_label(name: str) -> str:

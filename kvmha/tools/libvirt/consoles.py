@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.libvirt.connection import Connection, LibvirtError
-
-if TYPE_CHECKING:
-    from kvmha.policy.guest import GuestIdentity
 
 
 class Screens(Connection):

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import find_domain
 from kvmha.tools.libvirt.migration import remove_mark, remove_note
 from kvmha.tools.libvirt.start_objects import StartObjects
-
-if TYPE_CHECKING:
-    from typing import Any
 
 
 class KeptDomain(Record):

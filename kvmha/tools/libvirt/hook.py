@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from kvmha.host import Host
+
 if TYPE_CHECKING:
-    from kvmha.host import Host
     from kvmha.tools.domain.disks import Disk
 
 PATH = "/etc/libvirt/hooks/qemu.d/kvmha"

@@ -9,20 +9,15 @@ import contextlib
 import os
 import select
 import sys
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Callable, Iterator
+from typing import Any, Final, Literal
 
 from kvmha.host import ending_with_us
-from kvmha.policy.guest import NO_ROOM_MARK, SHUTDOWN_MARK
+from kvmha.policy.guest import NO_ROOM_MARK, SHUTDOWN_MARK, GuestIdentity
 from kvmha.tools.libvirt import CALL_LIMIT, LibvirtError
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.connection import binding, with_detour
 from kvmha.tools.libvirt.traced_binding import qemu_binding
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
-    from kvmha.policy.guest import GuestIdentity
 
 PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "shutdown_watch.py")
 

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 FOLDER = "/etc/libvirt/qemu/autostart"
 

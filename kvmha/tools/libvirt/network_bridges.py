@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 FOLDER = "/run/libvirt/network"
 

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.libvirt import Libvirt
-
-if TYPE_CHECKING:
-    from kvmha.policy.guest import GuestIdentity
 
 PLUG_LIMIT = 60.0
 """Seconds; libvirt waits half a minute for another job of the guest."""

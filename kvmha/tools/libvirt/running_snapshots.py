@@ -6,15 +6,11 @@ them, and libvirt knows nothing of them that could keep the guest from migrating
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.policy.guest import GuestIdentity
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.policy.guest import GuestIdentity
-    from kvmha.tools.domain.disks import Disk
 
 
 class RunningSnapshots(MemoryBitmaps):

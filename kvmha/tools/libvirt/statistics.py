@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from typing import Any
 
+from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import KIB
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import Connection, find_domain
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Any
-
-    from kvmha.policy.guest import GuestIdentity
 
 AT_ONCE = 3
 """Calls for statistics at the same time. In one call libvirt asks one QEMU after the other; it allows five

@@ -6,10 +6,8 @@ The kernel walks through all pages of the process for the two larger files.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 HUGE = ("AnonHugePages", "ShmemPmdMapped", "FilePmdMapped", "Shared_Hugetlb", "Private_Hugetlb")
 

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 CPUINFO = "/proc/cpuinfo"
 RELEASE = "/proc/sys/kernel/osrelease"

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 RESOLVED_STUB = "127.0.0.53"
 """systemd-resolved, which keeps the servers that it asks in a resolv.conf of its own (systemd-resolved(8))."""

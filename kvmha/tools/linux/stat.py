@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 TIMEOUT = 10.0
 

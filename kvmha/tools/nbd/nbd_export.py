@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.host import CommandError
 from kvmha.tools.packages.system_modules import import_from_system
-
-if TYPE_CHECKING:
-    from typing import Any
 
 STEP = 1 << 30
 """Bytes that one question is about; a server may answer it in parts."""

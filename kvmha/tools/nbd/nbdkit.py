@@ -4,14 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Sequence
 
-from kvmha.host import CommandError, ending_with_us
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
-
-    from kvmha.host import Host
+from kvmha.host import CommandError, Host, ending_with_us
 
 PROGRAM = "nbdkit"
 

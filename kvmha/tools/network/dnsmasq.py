@@ -6,15 +6,10 @@ import contextlib
 import os
 import pwd
 import select
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping, Sequence
+from ipaddress import IPv4Interface, IPv6Interface
 
-from kvmha.host import CommandError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
-    from ipaddress import IPv4Interface, IPv6Interface
-
-    from kvmha.host import Host
+from kvmha.host import CommandError, Host
 
 PROGRAM = "dnsmasq"
 

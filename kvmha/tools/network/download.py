@@ -8,14 +8,11 @@ import http.client
 import urllib.error
 import urllib.parse
 import urllib.request
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
 from kvmha.errors import UserError
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
 
 SILENCE_S = 60.0
 CHUNK_BYTES = 1 << 20

@@ -11,12 +11,9 @@ import errno
 import select
 import socket
 import time
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 REPEAT_S = 0.25
 

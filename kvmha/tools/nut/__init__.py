@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.shutdown import UpsState
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 FOLDERS = ("/etc/nut", "/etc/ups")
 """Where Debian has NUT's files, and where RHEL and SLES have them."""

@@ -16,18 +16,13 @@ import lzma
 import re
 import tarfile
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import decode_user_text
+from kvmha.host import Host, decode_user_text
 from kvmha.record import Record
 from kvmha.remedy import about
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
-
-    from kvmha.host import Host
 
 MAX_BYTES = 256 * 1024 * 1024
 """Of the file that is given, and of all that is kept of it."""

@@ -5,15 +5,11 @@ Whether a unit runs in a cluster at all is decided before Python starts, by is_i
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.policy.formats import format_list
 from kvmha.policy.power_agents import POWER_ON_ALERT
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.cib import Cib, Document
-    from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
+from kvmha.tools.pacemaker.cib import Cib, Document
+from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
 
 AGENT_PREFIX = "ocf:kvmha:"
 

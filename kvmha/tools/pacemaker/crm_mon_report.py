@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from xml.etree.ElementTree import Element
 
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from xml.etree.ElementTree import Element
 
 NODE_FLAGS = (
     "online",

@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.host import CommandError
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import CommandError, Host
 
 MEMBERS_ARGV = ("crm_node", "--partition")
 

@@ -7,19 +7,14 @@ nothing. It would for a guest that has gone and come back; that one is unmanaged
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from kvmha.host import Host
 from kvmha.policy.booleans import is_true
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
-from kvmha.tools.pacemaker.cib import history_marks, node_status, simulated_events, stale_history
+from kvmha.tools.pacemaker.cib import Document, Element, history_marks, node_status, simulated_events, stale_history
+from kvmha.tools.pacemaker.cib.stale_history import Entry
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document, Element
-    from kvmha.tools.pacemaker.cib.stale_history import Entry
 
 TIMEOUT_S = 30.0
 INTERVAL_S = 0.5

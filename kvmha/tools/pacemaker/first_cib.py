@@ -7,14 +7,10 @@ The real devices come later, as they would fence a node that is slow to join.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib.configuration_items import TRIAL
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 ID = "kvmha-no-fencing-yet"
 

@@ -11,22 +11,21 @@ from __future__ import annotations
 
 import functools
 import sys
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING
 
 from kvmha import running_command
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.policy.program_version import parse_version
 from kvmha.remedy import about
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import history_marks, node_status, simulated_events, stale_history
+from kvmha.tools.pacemaker.cib.stale_history import Entry
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
-    from kvmha.host import Host
     from kvmha.tools.pacemaker.cib import Document, Element
-    from kvmha.tools.pacemaker.cib.stale_history import Entry
 
 COUNT = "-1"
 """A fail count that is not 0, and reaches no migration-threshold."""

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING
 
+from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, probes
 from kvmha.tools.pacemaker.cib import move_constraint
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.host import Host
 
 CLUSTER_TIMEOUT_S = 30.0
 CLEANUP_TIMEOUT_S = 60.0

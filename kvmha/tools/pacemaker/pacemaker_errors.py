@@ -3,13 +3,9 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
-from kvmha.host import CommandFailed, CommandMissing
-
-if TYPE_CHECKING:
-    from kvmha.host import CommandError
+from kvmha.host import CommandError, CommandFailed, CommandMissing
 
 PROGRAMS = ("cibadmin", "crm_attribute", "crm_mon", "crm_node", "crm_resource", "crm_simulate", "stonith_admin")
 

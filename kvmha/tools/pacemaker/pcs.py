@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
+from kvmha.host import Host
 
 PROGRAM = "pcs"
 Argv = tuple[str, ...]

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import move_constraint, node_status
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib.node_status import OperationResult
+from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
 ABSENT = (5, 7)
 """The answers that Pacemaker takes for "not running"."""

@@ -5,16 +5,11 @@ Each change aborts Pacemaker's transition, and a migrating guest is restarted if
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
+from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, crm_simulate
-from kvmha.tools.pacemaker.cib import node_status
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Document, Element
+from kvmha.tools.pacemaker.cib import Document, Element, node_status
 
 
 class _BusyError(Exception):

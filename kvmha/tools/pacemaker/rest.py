@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.tools.pacemaker import cib, crm_simulate, crmadmin
 from kvmha.tools.pacemaker.cib import node_status
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 # For so long a transition is waited for, and for so many in a row. Beside more, two seconds do not count.
 WAIT_S = 10.0

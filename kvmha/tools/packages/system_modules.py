@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import importlib
 import sys
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.host import CommandMissing
-
-if TYPE_CHECKING:
-    from typing import Any
 
 VERSION = "{}.{}".format(*sys.version_info)
 

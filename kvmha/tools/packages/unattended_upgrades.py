@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import re
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 APT = "unattended-upgrades"
 DNF = "dnf-automatic"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import re
-from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from kvmha.policy.foreign_machine import (
@@ -17,6 +16,7 @@ from kvmha.policy.foreign_machine import (
     Controller,
     Drive,
     Machine,
+    PciAddress,
     SourceError,
     not_valid,
     parse_boolean,
@@ -27,9 +27,6 @@ from kvmha.policy.foreign_machine import (
 )
 from kvmha.tools.proxmox import pci_layout
 from kvmha.tools.proxmox.conf_file import ConfFile
-
-if TYPE_CHECKING:
-    from kvmha.policy.foreign_machine import PciAddress
 
 REFUSED = {
     "lock": "a Proxmox task works on the guest, or it is suspended (wait for the task or resume it, then shut it down)",

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.policy.foreign_machine import Controller, PciAddress, PciBus
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
 
 FIXED = {"balloon": (0, 3), "watchdog": (0, 4), "sata": (0, 7), "agent": (0, 8), "rng": (1, 29)}
 

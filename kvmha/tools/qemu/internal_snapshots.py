@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError, CommandFailed, CommandTimeout, ending_with_us
+from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host, ending_with_us
 from kvmha.record import Record
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.qemu import qemu_block, qemu_img
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.qemu.qemu_block import BlockAccess
+from kvmha.tools.qemu.qemu_block import BlockAccess
 
 INFO_TIMEOUT_S = 30.0
 CHANGE_TIMEOUT_S = 900.0

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 PROGRAMS = ("qemu-system-x86_64", "/usr/libexec/qemu-kvm")
 """In libvirt's order; RHEL has the second one."""

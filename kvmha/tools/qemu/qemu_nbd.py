@@ -11,18 +11,13 @@ import re
 import select
 import signal
 import tempfile
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
 
 from kvmha import COPY_MARK
-from kvmha.host import CommandError, ending_with_us
+from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import scratch_images
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-
-    from kvmha.host import Host
-    from kvmha.tools.qemu.qemu_block import BlockAccess
+from kvmha.tools.qemu.qemu_block import BlockAccess
 
 PROGRAM = "qemu-nbd"
 

@@ -9,14 +9,10 @@ import base64
 import contextlib
 import secrets
 import tempfile
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
+from kvmha.host import Host
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.host import Host
 
 IN_MEMORY = "/run"
 

@@ -5,11 +5,9 @@ from __future__ import annotations
 import json
 import struct
 import uuid
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.policy.boot_choice import EfiLoader
+from kvmha.host import Host
+from kvmha.policy.boot_choice import EfiLoader
 
 DESCRIPTORS = ("/usr/share/qemu/firmware", "/etc/qemu/firmware")
 """libvirt takes the first by name that fits (QEMU's docs/interop/firmware.json)."""

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha import dates
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from typing import Any
 
 ID_LENGTH = 8
 """Letters of an id that restic prints for people, and takes as well."""

@@ -8,18 +8,13 @@ import os
 import re
 import select
 import tempfile
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Generator, Iterator, Mapping
+from typing import Any, TypeVar
 
-from kvmha.host import PATH, CommandTimeout
+from kvmha.host import PATH, CommandTimeout, Host
 from kvmha.tools.restic.errors import PROGRAM, RepositoryLockedError, ResticError, parse_error
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Generator, Iterator, Mapping
-    from typing import Any, TypeVar
-
-    from kvmha.host import Host
-
-    T = TypeVar("T")
+T = TypeVar("T")
 
 CACHE = "/var/cache/kvmha/restic"
 """Lists of files and indexes of the repositories, which restic would fetch again and again; it may be deleted."""

@@ -6,7 +6,8 @@ import contextlib
 import os
 import re
 import select
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any
 
 from kvmha.host import CommandError, CommandTimeout, ending_with_us
 from kvmha.tools.restic.answers import (
@@ -32,9 +33,6 @@ from kvmha.tools.restic.errors import (
 from kvmha.tools.restic.process import EXIT_LIMIT, QUERY_LIMIT, WATCH_INTERVAL, ResticRunner, watch_nothing
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
-    from typing import Any
-
     from kvmha.tools.restic.answers import Snapshot
 
 FUSE_PROGRAM = "fusermount"

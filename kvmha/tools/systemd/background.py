@@ -5,12 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-from typing import TYPE_CHECKING
 
-from kvmha.host import CommandError
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import CommandError, Host
 
 SLICE = "kvmha.slice"
 

@@ -8,13 +8,10 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
 
 from kvmha import system_log
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
 
 ARGV = (
     "journalctl",

@@ -8,10 +8,8 @@ and while has-work sees the same. So a change during the run ends the rest too.
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 FOLDER = "/run/kvmha"
 

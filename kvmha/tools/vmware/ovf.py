@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from typing import Any
 from urllib.parse import unquote
 from xml.etree.ElementTree import Element
 
@@ -30,10 +31,6 @@ from kvmha.policy.foreign_machine import (
 from kvmha.policy.formats import format_first
 from kvmha.record import Record
 from kvmha.tools.vmware import virtualbox, vmx
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from typing import Any
 
 PROCESSOR = "3"
 MEMORY = "4"

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
+from xml.etree.ElementTree import Element
 
 from kvmha.policy.foreign_machine import (
     ANY_DISK,
     AS_THE_SOURCE_SAYS,
     UUID,
+    Card,
+    Machine,
     PciAddress,
     not_valid,
     parse_mac,
@@ -16,12 +19,6 @@ from kvmha.policy.foreign_machine import (
     with_boot_order,
     with_uefi,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from xml.etree.ElementTree import Element
-
-    from kvmha.policy.foreign_machine import Card, Machine
 
 PCI_SLOTS = (3, 8, 9, 10, 16, 17, 18, 19)
 """Of its adapters, so Linux calls the first two enp0s3 and enp0s8 (ConsoleImpl2.cpp)."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import codecs
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.policy.foreign_machine import (
     ANY_DISK,
@@ -24,9 +24,6 @@ from kvmha.policy.foreign_machine import (
     with_boot_order,
     with_uefi,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 ENCODING = re.compile(rb'(?:^|[\r\n])[ \t]*\.?encoding\s*=\s*"?([\w-]+)', re.IGNORECASE)
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.cluster.check.hosts import (
     file_servers,
     machine,
@@ -15,9 +13,7 @@ from kvmha.cluster.check.hosts import (
     write_latency,
 )
 from kvmha.cluster.check.rule import Report, Rule, run_rules
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts import Facts
 
 HOST_RULES: tuple[Rule, ...] = (
     *storage_times.RULES,

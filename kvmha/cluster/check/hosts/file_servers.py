@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts
 from kvmha.cluster.check.operations import find_short_timeout
 from kvmha.cluster.check.remedies import set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, Problem, Rule
-from kvmha.policy.host_facts import NFS
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, Problem, Rule, RuleResult
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import GuestFacts
+from kvmha.policy.host_facts import NFS, StorageLayer
 from kvmha.remedy import advise, advise_step
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
-    from kvmha.policy.host_facts import StorageLayer
 
 AREA = "storage"
 

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cluster.check.rule import Unknown
-from kvmha.cluster.facts.records import definition_path
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import GuestFacts, definition_path
+from kvmha.policy.host_facts import GuestDisk, HostFacts
 from kvmha.remedy import advise, with_remedy
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
-    from kvmha.policy.host_facts import GuestDisk, HostFacts
 
 
 def hosts_with(facts: Facts, field: str) -> Iterator[tuple[str, HostFacts | None, Unknown | None]]:

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
-from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, Unknown
+from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, RuleResult, Unknown
+from kvmha.cluster.facts import Facts
 from kvmha.remedy import advise_step
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
 
 AREA = "network"
 

@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, RuleResult
+from kvmha.cluster.facts import Facts
 from kvmha.policy.formats import format_count
-from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS
+from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS, StorageLayer
 from kvmha.remedy import advise_step
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.policy.host_facts import StorageLayer
 
 AREA = "storage"
 

@@ -2,29 +2,36 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from math import ceil
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.drbd_configuration import fencing_policy
 from kvmha.cluster.check.drbd_resources import HANDLER_S, peer_lost_s
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, hosts_with, known_hosts
 from kvmha.cluster.check.recovery import predict_recovery
 from kvmha.cluster.check.remedies import set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, RuleResult, Unknown
+from kvmha.cluster.facts import Facts
+from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import guest_state, timing
 from kvmha.policy.formats import format_count
-from kvmha.policy.host_facts import DRBD, FC, ISCSI, MULTIPATH, NFS, NVME, RBD, storage_wait
+from kvmha.policy.host_facts import (
+    DRBD,
+    FC,
+    ISCSI,
+    MULTIPATH,
+    NFS,
+    NVME,
+    RBD,
+    GuestDisk,
+    HostFacts,
+    StorageLayer,
+    StorageWait,
+    storage_wait,
+)
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.error_policy import STOP
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
-    from kvmha.cluster.facts.records import GuestFacts
-    from kvmha.policy.host_facts import GuestDisk, HostFacts, StorageLayer, StorageWait
 
 AREA = "storage"
 

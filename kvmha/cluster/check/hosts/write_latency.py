@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
-from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from kvmha.cluster.check.rule import RuleResult
-    from kvmha.cluster.facts import Facts
+from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult
+from kvmha.cluster.facts import Facts
 
 AREA = "storage"
 

@@ -6,18 +6,14 @@ to parts before it.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.cluster.description.configuration import fence_devices, resources, settings
 from kvmha.cluster.description.configuration.parts import Configuration, Part
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.node_offers import node_attributes
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.tools.pacemaker.cib import Alert, Node, Order, Recipient, ResourceSet
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.cluster.description.fields import ClusterDescription
 
 GUESTS_BEFORE_DEVICES = "guests-before-fence-devices"
 """The constraint that starts guests before fence devices; the guests are its first set, the name with -1."""

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.cluster.description.cluster_yaml import fence_devices, is_pair
+from kvmha.cluster.description.cluster_yaml import PlacedDevice, fence_devices, is_pair
 from kvmha.cluster.description.configuration.parts import Part
 from kvmha.cluster.description.configuration.settings import (
     device_timeout_s,
     sbd_fencing_time_s,
     time_before_watchdog_s,
 )
+from kvmha.cluster.description.fields import ClusterDescription, Sbd
 from kvmha.cluster.description.fields.nodes import LATER
 from kvmha.policy import power_agents, timing
 from kvmha.policy.fencing_levels import WATCHDOG
 from kvmha.tools.fencing.fence_agent import PLUG_OPTIONS
 from kvmha.tools.pacemaker.cib import Alert, FencingLevel, Location, Operation, Resource
-
-if TYPE_CHECKING:
-    from kvmha.cluster.description.cluster_yaml import PlacedDevice
-    from kvmha.cluster.description.fields import ClusterDescription, Sbd
 
 SBD_DEVICE = "fence-sbd"
 

@@ -5,16 +5,12 @@ Every id is set here, so that all three write the same configuration, and a late
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Union
 
 from kvmha.record import Record
+from kvmha.tools.pacemaker.cib import Alert, Colocation, FencingLevel, Location, Node, Order, Resource, Ticket
 
-if TYPE_CHECKING:
-    from typing import Union
-
-    from kvmha.tools.pacemaker.cib import Alert, Colocation, FencingLevel, Location, Node, Order, Resource, Ticket
-
-    Constraint = Union[Location, Colocation, Order, Ticket]
+Constraint = Union[Location, Colocation, Order, Ticket]
 
 
 class Setting(Record):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
@@ -16,6 +17,7 @@ from kvmha.cluster.description.configuration.settings import (
     STICKINESS,
     STICKINESS_NAME,
 )
+from kvmha.cluster.description.fields import Booth, ClusterDescription, DrbdResource, FloatingIP, Guest, Node
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
 from kvmha.policy import timing
 from kvmha.policy.cluster_snapshot import UNCOUNTED
@@ -38,10 +40,7 @@ from kvmha.tools.pacemaker.cib import (
 from kvmha.tools.pacemaker.cib.guest_order import order_id, stop_order_id
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
     from kvmha.cluster.description.configuration.parts import Constraint
-    from kvmha.cluster.description.fields import Booth, ClusterDescription, DrbdResource, FloatingIP, Guest, Node
 
 
 AGENTS_BOOT_TIMEOUT_S = 300

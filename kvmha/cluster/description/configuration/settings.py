@@ -3,18 +3,14 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
 from kvmha.cluster.description.cluster_yaml import fence_devices, is_pair
 from kvmha.cluster.description.configuration.parts import Setting
+from kvmha.cluster.description.fields import ClusterDescription, Sbd
 from kvmha.policy import timing
 from kvmha.tools.pacemaker.cib import parse_timeout_ms
 from kvmha.tools.pacemaker.cib.properties import with_older_names
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
-    from kvmha.cluster.description.fields import ClusterDescription, Sbd
 
 STICKINESS = 1000
 PREFERENCE = 100

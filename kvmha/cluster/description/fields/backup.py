@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.records import Retention
 from kvmha.cluster.description.yaml_reader import Field, flag_field, number_field
 from kvmha.policy.backup_plan import PASSWORD_FILE
-
-if TYPE_CHECKING:
-    from typing import Any
 
 DURATION = "a number with its unit, such as 30m, 24h or 7d"
 

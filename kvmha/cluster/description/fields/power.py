@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Any
 
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.keys import NODE_NAME
 from kvmha.cluster.description.yaml_reader import Field, number_field
 from kvmha.policy.shutdown import split_ups
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-    from typing import Any
 
 EXPECTED_UPS = "NAME@HOST or NAME@HOST:PORT, with a host that all nodes reach"
 

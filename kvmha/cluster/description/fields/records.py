@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
+from kvmha.policy.site import SiteSettings
 from kvmha.record import Record
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.policy.site import SiteSettings
 
 
 class FenceDevice(Record):

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import COMMAND_TIMEOUT_S, resolve_name
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 
 def read_links(host: Host) -> dict[str, dict[str, str]]:

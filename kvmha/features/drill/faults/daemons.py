@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.errors import UserError
 from kvmha.features.drill.catalogue import PACEMAKER_DAEMONS
@@ -16,18 +16,13 @@ from kvmha.features.drill.faults.plan import (
     kvmha_path,
     stop_background_argv,
 )
-from kvmha.host import SIGKILL
+from kvmha.host import SIGKILL, Host
 from kvmha.policy.formats import format_list
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about
 from kvmha.tools.linux import processes
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 LIBVIRT_UNITS = ("virtqemud.service", "libvirtd.service")
 

@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import COMMAND_TIMEOUT_S, Fault, FaultPlan
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 ANSWER_DELAY_S = 1.0
 """Seconds between the answer to the node that orders a hang, and the hang."""

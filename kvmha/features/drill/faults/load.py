@@ -5,7 +5,7 @@ The kernel ends the memory's first when it has to end somebody, and systemd ends
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from kvmha.errors import UserError
 from kvmha.features.drill.faults import corosync_links as of_links
@@ -18,15 +18,11 @@ from kvmha.features.drill.faults.plan import (
     stop_background_argv,
 )
 from kvmha.features.drill.faults.storage import MOUNTS, SHARED_SPACE, find_file_system
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.policy.units import KIB, MIB
 from kvmha.remedy import about
 from kvmha.tools.linux import capacity, meminfo
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
-    from kvmha.host import Host
 
 SPIN = 'for n in $(seq "$1"); do (while :; do :; done) & done; wait'
 

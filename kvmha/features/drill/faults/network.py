@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
 
 from kvmha.cluster.facts.fence_levels import list_acting
 from kvmha.cluster.state import fence_trials
 from kvmha.errors import UserError
 from kvmha.features.drill.faults import corosync_links as of_links
 from kvmha.features.drill.faults.plan import COMMAND_TIMEOUT_S, NFT_TABLE, Fault, FaultPlan, resolve_name
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import tc
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from kvmha.host import Host
 
 PLAIN_QUEUES = ("noqueue", "pfifo_fast", "fq_codel", "fq", "mq")
 

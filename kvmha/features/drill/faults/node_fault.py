@@ -8,7 +8,7 @@ it if the reboot reverts the fault as well, and elsewhere if not.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from typing import Any
 
 from kvmha.errors import UserError, no_such
 from kvmha.features.drill.faults import daemons, load, network, storage
@@ -22,16 +22,11 @@ from kvmha.features.drill.faults.plan import (
     kvmha_path,
     require_programs,
 )
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import own_name
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from typing import Any
-
-    from kvmha.host import Host
 
 STATE = f"{FOLDER}/drill.json"
 LASTING_STATE = "/var/lib/kvmha/drill-at-node.json"

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.systemd import systemctl
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 COMMAND_TIMEOUT_S = 15.0
 """Seconds for one command."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable
 
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import (
@@ -15,7 +15,7 @@ from kvmha.features.drill.faults.plan import (
     resolve_name,
     stop_background_argv,
 )
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.replica import PRIMARY
@@ -25,11 +25,6 @@ from kvmha.tools.block import dmsetup
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.drbd.commands import is_version_9
 from kvmha.tools.linux import mountinfo
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from kvmha.host import Host
 
 MOUNTS = "/proc/self/mounts"
 

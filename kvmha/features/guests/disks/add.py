@@ -6,27 +6,21 @@ The definition has the disk before QEMU does, so a failover never lacks a disk t
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Sequence
 
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError
-from kvmha.features.guests.disks.changed_guest import LARGEST, DiskOutcome, claim_guest
+from kvmha.features.guests.disks.changed_guest import LARGEST, DiskOutcome, GuestDisks, claim_guest
+from kvmha.host import Host
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.pools import DELETING, READY
+from kvmha.policy.pools import DELETING, READY, PoolDisk
 from kvmha.policy.unfinished_work import ADD, REMOVE
 from kvmha.policy.units import MIB, parse_size
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, PREFIXES, name_source
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.disks.changed_guest import GuestDisks
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
 
 
 class Wish(Record):

@@ -4,40 +4,36 @@ from __future__ import annotations
 
 import contextlib
 import functools
+from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, Literal
 
 from kvmha.actions.admission import conflicts, limits, safety
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config import change
-from kvmha.actions.guest_config.guest_store import query_cluster
+from kvmha.actions.guest_config.change import GuestChange
+from kvmha.actions.guest_config.guest_store import ChangeOptions, query_cluster
 from kvmha.actions.pools import held_disks
 from kvmha.actions.pools.cluster_pools import ClusterPools
+from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.description.guest_sizes import drbd_resource
 from kvmha.errors import UserError, no_such
 from kvmha.features.guests.live_guest import LiveGuest
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.policy.pools import PoolDisk
 from kvmha.policy.units import TIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.disk_elements import name_source
-from kvmha.tools.domain.disks import parse_disks, read_disk
+from kvmha.tools.domain.disks import Disk, parse_disks, read_disk
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, STALE_OWNER, forget_device_argv
 from kvmha.tools.libvirt.start_objects import SECRET
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import Element
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterator
-
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.actions.pools.storage import PoolStorage
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
     from kvmha.record import FieldOf
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.pacemaker.cib import Element
 
 DiskResult = Literal["added", "grown", "moved", "removed", "cancelled", "unchanged", "waiting"]
 

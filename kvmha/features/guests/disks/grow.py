@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.errors import UserError
-from kvmha.features.guests.disks.changed_guest import LARGEST, DiskOutcome, claim_guest
+from kvmha.features.guests.disks.changed_guest import LARGEST, DiskOutcome, GuestDisks, claim_guest
 from kvmha.features.guests.disks.images import INFO_TIMEOUT_S, GuestImage
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.policy.formats import format_bytes, format_size
+from kvmha.policy.pools import PoolDisk
 from kvmha.policy.unfinished_work import GROW
 from kvmha.policy.units import parse_size
 from kvmha.remedy import about
 from kvmha.storage import layers
 from kvmha.tools.domain.disk_elements import name_source
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.qemu.qemu_block_commands import parse_broken_bitmap
-
-if TYPE_CHECKING:
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.disks.changed_guest import GuestDisks
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.domain.disks import Disk
 
 
 def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeOptions) -> DiskOutcome:

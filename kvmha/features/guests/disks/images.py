@@ -4,28 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator
+from typing import Any
 
 from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.pools import held_disks, used_parts
 from kvmha.errors import UserError
+from kvmha.features.guests.disks.changed_guest import GuestDisks
 from kvmha.host import CommandError
+from kvmha.policy.byte_ranges import Ranges
 from kvmha.remedy import about
 from kvmha.storage import layers
-from kvmha.storage.copier import TIMEOUT_S, copy_disk, copy_parts
+from kvmha.storage.copier import TIMEOUT_S, DiskImage, copy_disk, copy_parts
 from kvmha.tools import drbd
 from kvmha.tools.domain.disk_elements import name_source
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.qemu import qemu_block_commands, qemu_img
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
-    from typing import Any
-
-    from kvmha.features.guests.disks.changed_guest import GuestDisks
-    from kvmha.policy.byte_ranges import Ranges
-    from kvmha.storage.copier import DiskImage
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.qemu.qemu_block import BlockAccess
+from kvmha.tools.qemu.qemu_block import BlockAccess
 
 INFO_TIMEOUT_S = 60.0
 WORK_TIMEOUT_S = 1800.0

@@ -4,24 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.guest_watch import RunWatch
 from kvmha.actions.command_frame.progress import Progress
+from kvmha.actions.guest_config.change import GuestChange
 from kvmha.errors import UserError
+from kvmha.features.guests.disks.changed_guest import GuestDisks
 from kvmha.host import CommandError
+from kvmha.policy.pools import PoolDisk
 from kvmha.remedy import about
 from kvmha.storage import disk_switch
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks
-
-if TYPE_CHECKING:
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.features.guests.disks.changed_guest import GuestDisks
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, pool_disks
 
 POLL_S = 0.5
 CIB_TIMEOUT_S = 60.0

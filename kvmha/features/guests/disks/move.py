@@ -7,40 +7,32 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import limits
 from kvmha.actions.command_frame.frame import SAME_COMMAND
 from kvmha.actions.command_frame.guest_watch import RunWatch
-from kvmha.actions.guest_config.change import read_kept_definition
+from kvmha.actions.guest_config.change import GuestChange, read_kept_definition
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_config.old_configurations import MOVED
 from kvmha.actions.pools import replica_doubts
 from kvmha.errors import UserError
 from kvmha.features.guests.disks import mirror
-from kvmha.features.guests.disks.changed_guest import DiskOutcome, claim_guest
+from kvmha.features.guests.disks.changed_guest import DiskOutcome, DiskResult, GuestDisks, claim_guest
 from kvmha.features.guests.disks.images import GuestImage
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.formats import format_bytes, format_size
-from kvmha.policy.pools import DELETING, MAKING
+from kvmha.policy.pools import DELETING, MAKING, PoolDisk
 from kvmha.policy.unfinished_work import MOVE
 from kvmha.remedy import about, advise
 from kvmha.storage import left_disks
 from kvmha.tools.domain import disk_elements, find_attribute
 from kvmha.tools.domain.disk_elements import name_source
+from kvmha.tools.domain.disks import Disk
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import kept_stopped
+from kvmha.tools.pacemaker.cib import Element, kept_stopped
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from kvmha.actions.guest_config.change import GuestChange
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.disks.changed_guest import DiskResult, GuestDisks
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 DIRECT_CACHES = ("none", "directsync")
 """With any other, libvirt does not migrate a guest."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from typing import TYPE_CHECKING
 
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame.unfinished import format_continuation
@@ -12,26 +11,20 @@ from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.guests import overview
-from kvmha.host import CommandError
+from kvmha.features.guests.overview import GuestOverview
+from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.pools import DELETING, KEPT_S, READY
+from kvmha.policy.pools import DELETING, KEPT_S, READY, PoolDisk
 from kvmha.policy.unfinished_work import REMOVE
 from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disk_elements import name_source
-from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
-from kvmha.tools.pacemaker.cib import pool_disks
+from kvmha.tools.pacemaker.cib import Document, pool_disks
 from kvmha.tools.qemu import qemu_img
-
-if TYPE_CHECKING:
-    from kvmha.features.guests.overview import GuestOverview
-    from kvmha.host import Host
-    from kvmha.policy.pools import PoolDisk
-    from kvmha.tools.domain.disks import Disk
-    from kvmha.tools.pacemaker.cib import Document
 
 TIMEOUT_S = 10.0
 """For the sizes of all disks; a node or a server may be away."""

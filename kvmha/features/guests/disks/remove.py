@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import change
-from kvmha.features.guests.disks.changed_guest import DiskOutcome, claim_guest
+from kvmha.actions.guest_config.guest_store import ChangeOptions
+from kvmha.features.guests.disks.changed_guest import DiskOutcome, GuestDisks, claim_guest
+from kvmha.host import Host
 from kvmha.policy.unfinished_work import ADD, REMOVE
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.pacemaker import cib
-
-if TYPE_CHECKING:
-    from kvmha.actions.guest_config.guest_store import ChangeOptions
-    from kvmha.features.guests.disks.changed_guest import GuestDisks
-    from kvmha.host import Host
 
 POLL_S = 0.2
 

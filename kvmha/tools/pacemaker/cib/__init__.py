@@ -11,12 +11,13 @@ from __future__ import annotations
 import copy
 import functools
 import weakref
+from collections.abc import Callable
 
 from lxml import etree
 
 from kvmha import running_command
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.policy.booleans import is_true
 from kvmha.remedy import about
 from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status, stale_history, stay_constraint
@@ -42,12 +43,6 @@ from kvmha.tools.pacemaker.cib.records import (
     Unread,
 )
 from kvmha.tools.pacemaker.times import operation_timeout_ms, parse_interval_ms, parse_timeout_ms
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 __all__ = [
     "Alert",

@@ -10,15 +10,10 @@ import base64
 import binascii
 import json
 import zlib
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Iterable, Mapping
 
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import configuration_items, own_properties
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Mapping
-
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, configuration_items, own_properties
 
 PROPERTY = "kvmha-applied"
 """The property, and the id of its block."""

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING
 
 from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.record import plain
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties, pool_disks
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.cib import Cib, Element, own_properties, pool_disks
 
 BLOCK = "kvmha-comparisons"
 PREFIX = "kvmha-compared-"

@@ -7,7 +7,7 @@ of times and scores, and properties that the cluster sets by itself make no diff
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Iterator, Mapping
 
 from kvmha.policy.booleans import is_true
 from kvmha.policy.cluster_snapshot import INFINITY
@@ -19,9 +19,6 @@ from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import records as cib
 from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, LEAVING, SNAPSHOT
 from kvmha.tools.pacemaker.times import parse_interval_ms, parse_timeout_ms
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
 
 PROPERTIES = "properties"
 RESOURCE_DEFAULTS = "resource-defaults"

@@ -7,22 +7,20 @@ resource they are changed, kept if changed by hand, and overwritten as every oth
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.record import plain
 from kvmha.tools.pacemaker import cib, guest_definitions
-from kvmha.tools.pacemaker.cib import applied_digests, own_properties
+from kvmha.tools.pacemaker.cib import Element, applied_digests, own_properties
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
+from kvmha.tools.pacemaker.cib.applied_digests import Digests
+from kvmha.tools.pacemaker.cib.configuration_items import Item
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.cib.applied_digests import Digests
-    from kvmha.tools.pacemaker.cib.configuration_items import Item
     from kvmha.tools.pacemaker.cib.difference import Difference
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 FIELD = "definition"
 

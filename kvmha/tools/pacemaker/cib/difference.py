@@ -10,22 +10,18 @@ Invariant: what was made by hand is changed or removed only if it is named, or b
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Callable, Collection, Mapping
+from typing import Final, Literal
 
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import applied_digests, definition_changes
-from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, LEVEL, TAG, is_same_value, items
+from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, LEVEL, TAG, Item, is_same_value, items
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from kvmha.tools.pacemaker import cib
-    from kvmha.tools.pacemaker.cib.configuration_items import Item
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-
-    IsSameParameter = Callable[[str, str, "str | None", "str | None"], "bool | None"]
-    """Tells of an agent's parameter whether the wanted and the live value mean the same; None if it does not know."""
+IsSameParameter = Callable[[str, str, "str | None", "str | None"], "bool | None"]
+"""Tells of an agent's parameter whether the wanted and the live value mean the same; None if it does not know."""
 
 ALL = "all"
 

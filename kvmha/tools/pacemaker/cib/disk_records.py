@@ -2,14 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.policy.disk_places import BLOCK, format_record, parse_record, property_name
-from kvmha.tools.pacemaker.cib import editor, own_properties
-
-if TYPE_CHECKING:
-    from kvmha.policy.disk_places import DiskRecord
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.policy.disk_places import BLOCK, DiskRecord, format_record, parse_record, property_name
+from kvmha.tools.pacemaker.cib import Element, editor, own_properties
 
 PAIRS = f"configuration/crm_config/cluster_property_set[@id='{BLOCK}']/nvpair"
 

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import re
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host
 
 TRUNCATED = re.compile(r'[\x00-\x7f]*[^\x00-\x7f][^"&<]*["&<]')
 FIXED_IN = (2, 1, 8)

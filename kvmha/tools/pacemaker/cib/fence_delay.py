@@ -6,12 +6,12 @@ Rules to Determine Resource Options: of several sets the one with the higher sco
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker.cib import editor
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from kvmha.tools.pacemaker.cib import Element
 
 BLOCK_SUFFIX = "-kvmha-survivor"

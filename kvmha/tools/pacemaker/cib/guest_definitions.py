@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from kvmha.errors import UserError
+from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, guest_definitions
-from kvmha.tools.pacemaker.cib import editor, named_disks, own_properties
-from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.pacemaker.cib import Element, editor, named_disks, own_properties
+from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 
 
 def read(root: Element) -> dict[str, StoredDefinition]:

@@ -3,12 +3,8 @@
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING
 
-from kvmha.tools.pacemaker.cib import editor, format_tree
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, editor, format_tree
 
 REFERENCES = ("rsc", "with-rsc", "first", "then")
 

@@ -5,13 +5,13 @@ Neither mark does harm if its writer dies. Its id has its time, by which kvmha c
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
 from kvmha.tools.pacemaker.cib import editor, move_constraint
 from kvmha.tools.pacemaker.times import parse_interval_ms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection
-
     from kvmha.tools.pacemaker.cib import Element
 
 PREFIX = "kvmha-history-"

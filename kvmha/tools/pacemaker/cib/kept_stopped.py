@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from kvmha.errors import UserError
 from kvmha.record import Record
 from kvmha.remedy import about, advise
-from kvmha.tools.pacemaker.cib import editor, stopped_backups
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, editor, stopped_backups
 
 LEAVING = "kvmha-leaving"
 """The meta attribute that marks a resource as kept stopped; its value is the note."""

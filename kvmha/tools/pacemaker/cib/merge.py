@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import Element, editor, merge_alert, stale_history
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
-from kvmha.tools.pacemaker.cib import editor, merge_alert, stale_history
-from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE
+from kvmha.tools.pacemaker.cib.configuration_items import Item
+from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, Difference, FieldChange
 from kvmha.tools.pacemaker.cib.properties import RENAMED
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.cib.configuration_items import Item
-    from kvmha.tools.pacemaker.cib.difference import Difference, FieldChange
 
 BLOCKS = {"params": "instance_attributes", "meta": "meta_attributes", "utilization": "utilization"}
 NODE_BLOCKS = {"attributes": "instance_attributes", "utilization": "utilization"}

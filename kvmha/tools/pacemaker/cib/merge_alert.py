@@ -3,17 +3,13 @@
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable
+from typing import Any
 
-from kvmha.tools.pacemaker.cib import editor
+from kvmha.tools.pacemaker.cib import Element, editor
 from kvmha.tools.pacemaker.cib.configuration_items import RECIPIENT_PREFIX
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from kvmha.tools.pacemaker.cib import Element
-    from kvmha.tools.pacemaker.cib.difference import FieldChange
-    from kvmha.tools.pacemaker.cib.records import Alert
+from kvmha.tools.pacemaker.cib.difference import FieldChange
+from kvmha.tools.pacemaker.cib.records import Alert
 
 BLOCKS = {"params": "instance_attributes", "meta": "meta_attributes"}
 

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
 from kvmha.errors import UserError
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING
 from kvmha.remedy import about, advise
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import editor, pool_disks
+from kvmha.tools.pacemaker.cib import Element, editor, pool_disks
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.tools.pacemaker.cib import Element
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 

@@ -6,15 +6,10 @@ They give a score to all other nodes. A negative one would keep the guest stoppe
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
+from collections.abc import Collection, Mapping
 
 from kvmha.policy.cut_networks import SCORE
-from kvmha.tools.pacemaker.cib import editor
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, editor
 
 PREFIX = "kvmha-network-"
 

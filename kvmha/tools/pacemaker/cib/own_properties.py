@@ -7,15 +7,10 @@ missing on the other nodes, and could be older than the configuration after an i
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Mapping
 
-from kvmha.tools.pacemaker.cib import editor
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
-
-    from kvmha.tools.pacemaker import cib
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker.cib import Element, editor
 
 AGENT_BLOCKS = ("kvmha-firmware", "kvmha-places")
 """Agents find their properties there by an id that is the name."""

@@ -5,18 +5,13 @@ from __future__ import annotations
 import json
 
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandFailed, CommandTimeout
+from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import plain
 from kvmha.remedy import about
 from kvmha.stored_json import from_plain
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, own_properties
 
 BLOCK = "kvmha-disks"
 PREFIX = "kvmha-disk-"

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.policy.program_version import parse_version
+from collections.abc import Mapping
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+from kvmha.policy.program_version import parse_version
 
 RENAMED = {
     "fencing-enabled": "stonith-enabled",

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
 from kvmha.policy.guest_state import WAIT_META
 from kvmha.policy.scores import parse_score
 from kvmha.tools.pacemaker.cib import history_marks
@@ -29,10 +32,7 @@ from kvmha.tools.pacemaker.cib.records import (
 )
 from kvmha.tools.pacemaker.cib.values import current_role_name
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
     from kvmha.tools.pacemaker.cib import Element
 
 OPERATION_FIELDS = ("name", "interval", "timeout", "role", "on-fail", "enabled")

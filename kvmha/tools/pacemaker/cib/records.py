@@ -7,16 +7,15 @@ that was written, because a wrong one must be shown as it is; ``milliseconds`` r
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from kvmha.policy.booleans import is_true
 from kvmha.record import Record
 from kvmha.tools.pacemaker.times import parse_interval_ms
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
-
     from kvmha.policy.cluster_snapshot import ResourceRole
 
 STONITH = "stonith"

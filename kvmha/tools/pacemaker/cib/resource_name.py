@@ -2,13 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.tools.pacemaker.cib import editor
+from kvmha.tools.pacemaker.cib import Element, editor
 from kvmha.tools.pacemaker.cib.guest_order import order_id
-
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.cib import Element
 
 # The attributes of a constraint whose resource stands at the start of its usual id, and at the end.
 SUBJECTS = ("rsc", "first")

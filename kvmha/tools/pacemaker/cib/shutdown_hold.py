@@ -6,15 +6,10 @@ ahead by its own clock, and none moves it back: the coordinator, whose clock cou
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Mapping
 
-from kvmha.tools.pacemaker.cib import editor, move_constraint
+from kvmha.tools.pacemaker.cib import Element, editor, move_constraint
 from kvmha.tools.pacemaker.crm_mon import parse_time
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from kvmha.tools.pacemaker.cib import Element
 
 PREFIX = "kvmha-shutdown-"
 

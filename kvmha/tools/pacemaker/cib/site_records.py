@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from kvmha.policy import site_records
+from kvmha.policy.site import SiteState
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from kvmha.policy.site import SiteState
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, own_properties
 
 BLOCK = "kvmha-site"
 

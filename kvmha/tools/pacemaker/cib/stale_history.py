@@ -13,14 +13,14 @@ have Pacemaker forget them.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.cib.node_status import DEGRADED, LAST_FAILURE_SUFFIX, PENDING
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from kvmha.tools.pacemaker.cib import Element
 
 FOUND_RUNNING = ("0", "190")

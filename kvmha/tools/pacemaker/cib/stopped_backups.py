@@ -8,17 +8,15 @@ or changes the guest removes the words, and the timer does so for the starts of 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
 
 from kvmha.policy import backup_records
-from kvmha.tools.pacemaker.cib import editor, node_status
+from kvmha.policy.backup_records import BackupRecord
+from kvmha.tools.pacemaker.cib import Element, editor, node_status
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
     from kvmha.policy.backup_plan import BackupSettings
-    from kvmha.policy.backup_records import BackupRecord
-    from kvmha.tools.pacemaker.cib import Element
 
 
 def describe_guests(root: Element, settings: BackupSettings, guests: Iterable[str]) -> dict[str, set[str]]:

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from kvmha.tools.pacemaker.cib import editor, kept_stopped, stopped_backups
+from typing import Final
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Final
-
-    from kvmha.tools.pacemaker.cib import Cib, Element, Resource
+from kvmha.tools.pacemaker.cib import Cib, Element, Resource, editor, kept_stopped, stopped_backups
 
 NAME = "target-role"
 STOPPED: Final = "Stopped"

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import own_properties
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.tools.pacemaker.cib import Cib, Element
+from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
 
 BLOCK = "kvmha-undo-snapshots"
 PREFIX = f"{BLOCK}-"

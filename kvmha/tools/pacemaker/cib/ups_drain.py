@@ -5,16 +5,11 @@ Neither keeps a guest from another node, so the guests of a node that dies meanw
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Collection
 
 from kvmha.policy.booleans import is_true
 from kvmha.record import Record
-from kvmha.tools.pacemaker.cib import editor
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from kvmha.tools.pacemaker.cib import Element
+from kvmha.tools.pacemaker.cib import Element, editor
 
 STANDBY_MARK = "kvmha-ups-standby"
 """A permanent attribute of the node, with the time: its standby ends when it is back."""
