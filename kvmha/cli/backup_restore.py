@@ -50,7 +50,7 @@ def _check_arguments(args: argparse.Namespace) -> None:
     of_new = {
         **adding,
         "--stopped": args.stopped,
-        "--unencrypted": args.unencrypted,
+        "--unencrypted": args.unencrypted and args.folder is None,
         **dict.fromkeys(args.fields, True),
     }
     of_old = {"--as": args.folder is not None, "--disk": args.disks, "--verify": args.verify}
@@ -70,7 +70,9 @@ def _write_folder(
     sizes = ", ".join(f"{target} {format_bytes(backup.disks[target])}" for target in targets)
     verb = "would restore" if args.dry_run else "restoring"
     report.step(f"{args.guest}: {verb} {sizes} from {format_backup(backup, host.wall_clock())}")
-    images = restore_to_folder(host, restic, backup, targets, folder, print_progress, is_dry_run=args.dry_run)
+    images = restore_to_folder(
+        host, restic, backup, targets, folder, print_progress, allows_plain=args.unencrypted, is_dry_run=args.dry_run
+    )
     if args.dry_run:
         report.step(f"{args.guest}: would write {', '.join(images)}")
     else:
@@ -78,7 +80,7 @@ def _write_folder(
         report.step(
             "domain.xml there has the guest's own name, UUID and disks: change them before you start a guest from it"
         )
-        report.step("the images are raw and not encrypted, whatever domain.xml says about the original disks")
+        report.step("the images are raw, whatever domain.xml says about the original disks")
     return {"folder": folder, "disks": dict(zip(targets, images)), "objections": [], "notes": [], "undo": None}
 
 

@@ -1768,6 +1768,14 @@ restore-onto-dm-crypt:
   tests:
     - sim/test_encrypted_storage.py::test_a_restore_is_refused_if_the_other_node_would_store_it_unencrypted
 
+folder-on-dm-crypt:
+  harm: a disk that libvirt encrypted is restored to a folder that stores it unencrypted
+  file: features/restore/restore_folder.py
+  text: 'if not allows_plain:'
+  instead: 'if False:'
+  tests:
+    - sim/test_encrypted_storage.py::test_a_folder_gets_the_images_only_on_dm_crypt_or_with_the_option[option]
+
 away-is-unencrypted:
   harm: a node that was away gets an unencrypted replica of a disk that libvirt encrypted
   file: actions/pools/encryption.py

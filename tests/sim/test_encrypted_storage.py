@@ -116,6 +116,19 @@ def test_a_restore_is_refused_if_the_other_node_would_store_it_unencrypted(chang
     assert_refused(world, ADD, f"vda: encrypted by libvirt, and would be stored unencrypted: {place}")
 
 
+@pytest.mark.parametrize("way", ["dm-crypt", "option"])
+def test_a_folder_gets_the_images_only_on_dm_crypt_or_with_the_option(way):
+    world = removed()
+    node = world.nodes["n1"]
+    node.files.put("/srv/out", Folder(world.new_volume()))
+    restore = "backup restore web1 --as /srv/out/web1"
+    assert_refused(world, restore, "vda: encrypted by libvirt, and would be stored unencrypted: /srv/out on n1")
+    if way == "dm-crypt":
+        encrypt_folders(node, "/srv/out")
+    world.kvmha("n1", restore if way == "dm-crypt" else f"{restore} --unencrypted", rc=0)
+    assert node.files.get("/srv/out/web1/vda.img")
+
+
 def test_a_node_that_is_away_counts_as_unencrypted_unless_the_option_is_given():
     world = removed()
     lose_node(world, "n2")

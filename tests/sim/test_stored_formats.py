@@ -103,6 +103,7 @@ def list_boots(world):
 
 
 @pytest.mark.parametrize("name", RECORDED)
+@pytest.mark.quick
 def test_the_guests_start_once_and_the_commands_show_all_that_the_release_has_shown(name):
     world = boot(name)
     stored = read(name)
@@ -155,6 +156,7 @@ def test_the_standby_takes_a_guest_from_its_replica(name):
 
 
 @pytest.mark.parametrize("name", SITES)
+@pytest.mark.quick
 def test_firmware_is_read(name):
     """UEFI is not played, so this calls what the agent calls."""
     world = boot(name)
@@ -165,12 +167,14 @@ def test_firmware_is_read(name):
 
 
 @pytest.mark.parametrize("name", PAIRS[1:])
+@pytest.mark.quick
 def test_a_claim_is_read(name):
     """It is gone after a boot, but an upgraded node gets it from another one."""
     text = read(name)["claims"].decode()
     assert list_lost(json.loads(text)["claims"], plain(claims._parse(text))) == []
 
 
+@pytest.mark.quick
 def test_the_marks_of_disks_are_read():
     node = build("5-pair").nodes["n1"]
     (mark,) = json.loads(node.files.read(left_disks.PATH))["marks"]
@@ -183,6 +187,7 @@ def test_the_marks_of_disks_are_read():
     assert last_equal.read(node.host) == json.loads(node.files.read(last_equal.PATH))["times"] != {}
 
 
+@pytest.mark.quick
 def test_the_copies_of_the_configuration_and_of_the_definitions_are_read():
     files = build("5-pair").nodes["n1"].files
     kept = definition_copies.parse_copy(files.read(definition_copies.PATH))

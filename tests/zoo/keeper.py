@@ -473,7 +473,8 @@ class Keeper(Copies, Devices, Restores):
         assert self.sh(f"{self.place.python} -c {shlex.quote(COMPARE_CPU)} {self.domain}").strip() == "True"
 
     def check_backup(self):
-        self.kvmha("backup", "restore", self.name, "--as", f"{FOLDER}/restored")
+        restore = ("backup", "restore", self.name, "--as", f"{FOLDER}/restored")
+        self.kvmha(*restore, *self.permit_plain(*restore))
         for target in self.content:
             self.check(target, (self.place.folder / f"restored/{target}.img").read_bytes())
         self.sh("rm -r restored")

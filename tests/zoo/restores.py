@@ -43,7 +43,7 @@ class Restores:
         self.write()
 
     def permit_plain(self, *argv, code=2):
-        """Return the option that an encrypted guest needs for a pool, and check that it is refused without it."""
+        """Return the option that an encrypted guest needs here, and check that it is refused without it."""
         if self.animal.is_encrypted:
             assert "would be stored unencrypted" in self.kvmha(*argv, code=code).err
         return ("--unencrypted",) * self.animal.is_encrypted

@@ -10,7 +10,7 @@ import itertools
 import json
 import tempfile
 import uuid as uuids
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -146,14 +146,18 @@ def parse_stored_guest(backup: Backup, files: Mapping[str, bytes]) -> StoredGues
         guests=_list_names(facts.get("guests")),
         stopped=_list_names(facts.get("stopped")) or own_stop,
         banned=() if is_described else resource.banned,
-        encrypted=tuple(
-            target
-            for target, disk in parse_hard_disks(live).items()
-            if target in backup.disks and any(image.encryption for image in disk.images)
-        ),
+        encrypted=list_encrypted(live, backup.disks),
         is_as_guest_sees=facts.get("version") not in (None, *range(AS_GUEST_SEES)),
         pools={target: pool for target, pool in pools.items() if isinstance(pool, str)},
         notes=(*notes, *(f"its field {place} is not understood, and is left out" for place in unknown)),
+    )
+
+
+def list_encrypted(xml: str, targets: Collection[str]) -> tuple[str, ...]:
+    """Return those of these disks that libvirt encrypts for the guest of this definition."""
+    disks = parse_hard_disks(xml).items()
+    return tuple(
+        target for target, disk in disks if target in targets and any(image.encryption for image in disk.images)
     )
 
 

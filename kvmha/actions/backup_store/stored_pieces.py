@@ -41,12 +41,9 @@ def read_files(restic: Restic, backup: Backup) -> dict[str, bytes]:
     """Return what is kept beside the disks, by name, such as domain.xml. Raises ResticError."""
     with tempfile.TemporaryDirectory(prefix="kvmha-restore-") as folder:
         restic.restore(backup.id, folder, without=[f"/{target}" for target in backup.disks])
-        return _read_small_files(Path(folder))
-
-
-def _read_small_files(folder: Path) -> dict[str, bytes]:
-    # A link would be read from this host.
-    return {path.name: path.read_bytes() for path in folder.iterdir() if stat.S_ISREG(path.lstat().st_mode)}
+        # A link would be read from this host.
+        paths = (path for path in Path(folder).iterdir() if stat.S_ISREG(path.lstat().st_mode))
+        return {path.name: path.read_bytes() for path in paths}
 
 
 def refuse_unreadable(
@@ -90,8 +87,6 @@ class PieceReader:
         self._waiting: list[Path] = []
         self.found: set[int] = set()
         """The pieces that were read; once all were, the others are zeros."""
-        self.files: dict[str, bytes] | None = None
-        """What is kept beside the disks, if that came with the pieces."""
 
     def read(self, write: Callable[[bytes, int], object], what: str = "restoring") -> None:
         """Call ``write`` with each part of the disk that the backup has, and its offset.
@@ -142,7 +137,6 @@ class PieceReader:
         if batch is None:
             others = [f"/{other}" for other in backup.disks if other != target]
             self._restic.restore(backup.id, str(folder), without=others, watch=drain)
-            self.files = _read_small_files(folder)
             paths = sorted(folder.glob(f"{target}/*/*"))
             if sum(path.stat().st_size for path in paths) != backup.data[target]:
                 raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE} (choose another one)"))

@@ -9,9 +9,11 @@ import shutil
 from collections.abc import Mapping, Sequence
 from typing import BinaryIO
 
+from kvmha.actions.backup_store.stored_guest import LIVE_DEFINITION, list_encrypted
 from kvmha.actions.backup_store.stored_pieces import PieceReader, read_files, refuse_unreadable
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.command_frame.progress import Say
+from kvmha.actions.pools import encryption
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import CommandError, Host
 from kvmha.interruption import Undisturbed
@@ -29,7 +31,15 @@ RESERVE = 1 << 30
 
 
 def restore_to_folder(
-    host: Host, restic: Restic, backup: Backup, targets: Sequence[str], folder: str, say: Say, *, is_dry_run: bool
+    host: Host,
+    restic: Restic,
+    backup: Backup,
+    targets: Sequence[str],
+    folder: str,
+    say: Say,
+    *,
+    allows_plain: bool,
+    is_dry_run: bool,
 ) -> tuple[str, ...]:
     """Write disks of a backup, and its files, to a folder that is made for them; return the paths of the images.
 
@@ -44,17 +54,38 @@ def restore_to_folder(
         if os.path.lexists(folder):
             raise _exists_error(folder)
         refuse_unwritable_folder(parent, folder)
+        files = read_files(restic, backup)
+        if not allows_plain:
+            _refuse_unencrypted(host, backup.guest, files, targets, parent)
         if is_dry_run:
             # A real run checks the pieces as they come, and then leaves nothing.
             refuse_unreadable(host, restic, backup, targets)
         _check_room(backup.guest, parent, folder)
         # A failure leaves nothing, so the frame need not know of the folder.
         if operation.proceed(by_transaction=True):
-            _write_folder(host, restic, backup, dict(zip(targets, images)), folder, say)
+            _write_folder(host, restic, backup, dict(zip(targets, images)), files, folder, say)
     return images
 
 
-def _write_folder(host: Host, restic: Restic, backup: Backup, images: Mapping[str, str], folder: str, say: Say) -> None:
+def _refuse_unencrypted(
+    host: Host, guest: str, files: Mapping[str, bytes], targets: Sequence[str], parent: str
+) -> None:
+    definition = files.get(LIVE_DEFINITION, b"").decode(errors="replace")
+    # Whatever else a definition holds, this is the last way to the disks.
+    encrypted = list_encrypted(definition, targets) if "<encryption" in definition else ()
+    if encrypted and (place := encryption.find_unencrypted_here(host, [parent])):
+        raise UserError(about(guest, encryption.format_refusal(encrypted, place, "--unencrypted")))
+
+
+def _write_folder(
+    host: Host,
+    restic: Restic,
+    backup: Backup,
+    images: Mapping[str, str],
+    files: Mapping[str, bytes],
+    folder: str,
+    say: Say,
+) -> None:
     try:
         os.mkdir(folder)
     except FileExistsError:
@@ -63,7 +94,6 @@ def _write_folder(host: Host, restic: Restic, backup: Backup, images: Mapping[st
         raise cannot_write(folder, error) from None
     written: list[str] = []
     try:
-        files = None
         check = functools.partial(_check_room, backup.guest, folder, folder)
         for target, path in images.items():
             reader = PieceReader(host, restic, backup, target, watch=check, say=say)
@@ -74,8 +104,7 @@ def _write_folder(host: Host, restic: Restic, backup: Backup, images: Mapping[st
                 os.fsync(file.fileno())
             os.rename(path + UNFINISHED, path)
             written.append(path)
-            files = files or reader.files
-        for name, content in (files or read_files(restic, backup)).items():
+        for name, content in files.items():
             with _create(f"{folder}/{name}", written) as file:
                 file.write(content)
     except BaseException as error:
