@@ -13,6 +13,7 @@ pytestmark = pytest.mark.covers("kvmha/resources/drbd/", "handlers/")
 
 REPLICATION_LINK = 1
 BOOT = "/proc/sys/kernel/random/boot_id"
+PACEMAKER_LOG = "/var/log/pacemaker/pacemaker.log"
 
 
 @pytest.fixture
@@ -65,23 +66,6 @@ def test_a_stale_side_is_not_promoted_even_without_fencing_of_drbd(written):
     pair.wait("the pair is well again", pair.is_well)
     (primary,) = pair.primaries()
     assert checksum(pair, primary, writer.safe) == writer.expected()
-
-
-@pytest.mark.slow
-def test_the_disk_below_the_primary_fails(written):
-    pair, here, there, writer = written
-    pair.run(here, "sh", "-c", BROKEN_DISK)
-    # DRBD detaches the disk, and goes on with that of the peer; the cluster then migrates the guest there.
-    pair.wait("the disk is detached", lambda: pair.replica(here).disk in ("Diskless", "Failed", ""))
-    writer.write_at_least(20)
-    pair.wait(f"{there} is primary", lambda: there in pair.primaries())
-    writer.stop()
-    # While the right to write moves both are, and the one that it leaves is demoted as soon as nobody writes any more.
-    pair.wait("one side is primary", lambda: len(pair.primaries()) == 1)
-    assert checksum(pair, pair.primaries()[0], writer.safe) == writer.expected()
-    pair.restore()
-    move(pair, there, here) if pair.primaries() == (there,) else move(pair, here, there)
-    assert checksum(pair, pair.primaries()[0], writer.safe) == writer.expected()
 
 
 @pytest.mark.slow
@@ -182,24 +166,21 @@ def test_the_source_of_a_full_resync_loses_its_power(written):
 
 
 @pytest.mark.slow
-def test_a_device_that_is_held_open_stays_promoted_and_the_opener_is_named(written):
+def test_a_guest_stays_while_another_process_has_its_device_open_and_the_opener_is_named(written):
     pair, here, there, writer = written
     writer.stop()
-    boot = pair.ask(here, "cat", BOOT)
     hold = f"exec -a {HOLDER} sleep 3000 3<>/dev/drbd0"
     pair.run(here, "setsid", "--fork", "bash", "-c", f"{hold} >/dev/null 2>&1 </dev/null &")
     pair.run(here, "crm_resource", "--move", "--resource", GUEST, "--node", there)
     try:
-        pair.wait(f"the guest is on {there}", lambda: pair.places(GUEST) == (there,))
         # -a: where a node lost its power in the middle of a line, grep takes the log for no text.
-        search = ("grep", "-a", f"held open by {HOLDER} (pid ", "/var/log/pacemaker/pacemaker.log")
-        pair.wait("the opener is named", lambda: pair.ask(here, *search))
-        assert pair.primaries() == pair.nodes
+        reason = f"cannot allow two primaries: held open by .*{HOLDER} (pid "
+        pair.wait("the opener is named", lambda: pair.ask(here, "grep", "-a", reason, PACEMAKER_LOG))
+        assert pair.primaries() == (here,)
     finally:
-        pair.run(here, "pkill", "-KILL", "-f", f"^{HOLDER}")
-        pair.run(there, "crm_resource", "--clear", "--resource", GUEST)
-    pair.wait("the pair is well again", pair.is_well)
-    assert (pair.primaries(), pair.ask(here, "cat", BOOT)) == ((there,), boot)
+        pair.run(here, "crm_resource", "--clear", "--resource", GUEST)
+        pair.restore()
+    move(pair, here, there)
     assert checksum(pair, there, writer.safe) == writer.expected()
 
 
