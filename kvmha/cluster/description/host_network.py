@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import parsers
-from kvmha.cluster.description.fields import ClusterDescription, Node
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.pools import list_ports
 from kvmha.policy.shutdown import split_ups
+
+# The fields need lxml, and a package's pages are written by a Python without libraries.
+if TYPE_CHECKING:
+    from kvmha.cluster.description.fields import ClusterDescription, Node
 
 Ports = list[tuple[str, str]]
 
