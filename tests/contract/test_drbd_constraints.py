@@ -336,7 +336,15 @@ def test_the_guest_that_fails_is_restarted_and_its_device_stays(cluster):
 
 def test_a_failed_device_takes_the_guest_down_before_it_stops(cluster):
     failed = cluster.after("--op-inject", "drbd-r1_monitor_10000@n1=1")
-    assert failed.actions == ["web1 stop n1", "drbd-r1 stop n1", "drbd-r1 start n1", "web1 start n1"]
+    # Beside a node without a replica, Pacemaker 2.1.5 swaps the clone's instances, and so restarts that of n2 too.
+    on_n1 = [action for action in failed.actions if action.endswith(" n1")]
+    assert on_n1 == ["web1 stop n1", "drbd-r1 stop n1", "drbd-r1 start n1", "web1 start n1"]
+    assert (failed.actions[0], failed.actions[-1]) == ("web1 stop n1", "web1 start n1")
+
+
+def test_a_failed_device_on_the_other_node_leaves_the_guest_alone(cluster):
+    failed = cluster.after("--op-inject", "drbd-r1_monitor_10000@n2=1")
+    assert failed.actions == ["drbd-r1 stop n2", "drbd-r1 start n2"]
 
 
 def test_a_replica_without_a_score_gets_no_guest(tmp_path):
