@@ -414,23 +414,25 @@ def test_there_is_no_circle_of_imports(checkout: Path) -> None:
 
 
 def test_the_type_checker_has_a_block_only_where_that_spares_an_import(checkout: Path) -> None:
-    """The agents and --help do without typing. Any other module keeps only a circle or a slow import in its block."""
+    """The agents, --help and Tab do without typing. Other modules keep only a circle or a slow import there."""
     trees = modules(checkout / "kvmha")
     of_agents = {".".join(path.relative_to(checkout).with_suffix("").parts) for path in agents_package.find_modules()}
+    known = set(trees)
     of_help = {name for name in trees if room(name) == "cli"}
-    for name in [name for name in of_help if "add" in {getattr(part, "name", "") for part in trees[name].body}]:
-        of_help |= list_loaded(name, trees)
+    unread = [name for name in of_help if "add(subparsers" in ast.unparse(trees[name])]
+    unread.append("kvmha.cli.completion")
+    loaded = set(unread)
+    while unread:
+        name = unread.pop()
+        new = {seen.target for seen in imports(name, trees[name], known) if seen.early} & (known - loaded)
+        loaded |= new
+        unread += new
+    of_help |= loaded
     needless = []
     for name, tree in trees.items():
         blocks = [part for part in tree.body if isinstance(part, ast.If) and ast.unparse(part.test) == "TYPE_CHECKING"]
-        hidden = {seen.target for block in blocks for seen in imports(name, block, set(trees))}
+        hidden = {seen.target for block in blocks for seen in imports(name, block, known)}
         is_light = name in of_help or not of_agents.isdisjoint((name, f"{name}.__init__"))
         if not is_light and hidden & {"typing", "collections.abc"}:
             needless.append(name)
     assert needless == []
-
-
-def list_loaded(name: str, trees: dict[str, ast.Module]) -> set[str]:
-    """Return the modules of kvmha that the import of this one loads."""
-    early = {seen.target for seen in imports(name, trees[name], set(trees)) if seen.early} & set(trees)
-    return {name}.union(*(list_loaded(other, trees) for other in early - {name}))

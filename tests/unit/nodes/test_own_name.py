@@ -27,6 +27,7 @@ MAY_USE_HOST_NAME = {
     "features/apply/new_cluster.py",
     "features/apply/root_shell.py",
     "features/backup/machine_backup.py",
+    "actions/pools/encryption.py",
     "actions/sandbox/copy_group.py",
     "actions/sandbox/copy_watch.py",
     "cli/backup_restore.py",

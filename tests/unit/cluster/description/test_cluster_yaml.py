@@ -499,7 +499,8 @@ def test_a_record_has_the_fields_of_its_table(table, make):
 def test_the_examples_together_show_every_field(checkout):
     texts = [(checkout / f"cluster-templates/{name}/cluster.yaml").read_text() for name in TEMPLATES]
     names = {field.name for table, _ in rows(fields.CLUSTER, fields.ClusterDescription) for field in table}
-    assert {name for name in names if not any(f"{name}:" in text for text in texts)} == set()
+    # replication.primary is only read, so that stored descriptions open.
+    assert {name for name in names if not any(f"{name}:" in text for text in texts)} == {"primary"}
 
 
 @pytest.mark.parametrize("name", TEMPLATES)
