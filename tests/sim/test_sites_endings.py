@@ -73,7 +73,8 @@ def test_a_home_is_rebuilt_from_its_standby_after_months():
     assert sites.find_sites(world, GUEST) == [STANDBY]
     world.watchers = watchers
     world.guests.allow(GUEST, END)
-    expect(world, "b1", BACK)
+    assert "priority: 20 -> 3" in world.kvmha("b1", BACK, rc=2).err
+    expect(world, "b1", f"{BACK} --override")
     shown = expect(world, "n1", "cluster show").out
     assert all(field in shown for field in ("priority: 20", "prefers: n1", "every: 1h"))
     check_protected(world)

@@ -9,7 +9,6 @@ import json
 
 import pytest
 
-from kvmha.actions.admission import safety
 from kvmha.actions.backup_store import cluster_files
 from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.state.cluster import gather_definitions
@@ -233,7 +232,7 @@ def create(node, image, disk="new.raw"):
     )
     described = cluster_yaml.parse(DESCRIPTION, "cluster.yaml")
     live = cib.format_tree(node.pacemaker.root)
-    found = new_disk.find_disk(node, new, described, safety.query_status(node), live, is_overwritten=True)
+    found = new_disk.find_disk(node, new, described, live, is_overwritten=True)
     with new_disk.reserve(node, found):
         new_disk.fill(node, found, new.image)
     return node.folder / disk
