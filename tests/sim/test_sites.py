@@ -18,7 +18,7 @@ def test_a_disk_that_does_not_come_back_is_named_before_the_stop():
     world = switched()
     expect(world, "b1", "guest set web1 backup.without=vdb")
     world.guests.allow(GUEST, END, REWIND)
-    with held(world, BACK, '"question":"write"', node="b1") as back:
+    with held(world, f"{BACK} --override", '"question":"write"', node="b1") as back:
         assert "web1: vdb is not in its backups here, so it stays as it was at demo" in back.command.out.text()
         assert invariants.find_places(world) == {GUEST: "b1"}
     assert (back.done.rc, is_back(world)) == (0, True)
