@@ -232,11 +232,17 @@ def test_a_file_is_read_in_the_encoding_that_it_declares(kind, name, named, enco
 
 @pytest.mark.parametrize(
     ("kind", "named", "encoding", "cause"),
-    [("vmx", "UTF-8", "cp1252", r"line \d+: not UTF-8"), ("conf", "", "cp1252", r"line \d+: not UTF-8"),
-     ("vmx", "UTF-8", "utf-16", "UTF-16"), ("conf", "", "utf-16-be", "UTF-16"),
-     ("vmx", "cp125", "cp1252", "unknown encoding: cp125"), ("vmx", "hex", "utf-8", "unknown encoding: hex"),
-     ("ovf", "UTF-8", "cp1252", "encoding"), ("ovf", "cp125", "cp1252", "cp125")],
-)  # fmt: skip
+    [
+        ("vmx", "UTF-8", "cp1252", r"line \d+: not UTF-8"),
+        ("conf", "", "cp1252", r"line \d+: not UTF-8"),
+        ("vmx", "UTF-8", "utf-16", "UTF-16"),
+        ("conf", "", "utf-16-be", "UTF-16"),
+        ("vmx", "cp125", "cp1252", "unknown encoding: cp125"),
+        ("vmx", "hex", "utf-8", "unknown encoding: hex"),
+        ("ovf", "UTF-8", "cp1252", "encoding"),
+        ("ovf", "cp125", "cp1252", "cp125"),
+    ],
+)
 def test_a_file_in_another_encoding_is_refused_with_the_cause(kind, named, encoding, cause):
     text = READERS[kind][1].replace("new1", "Büro").replace("UTF-8", named)
     with pytest.raises(SourceError, match=cause):
