@@ -131,7 +131,7 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
         operation.remedy = SAME_COMMAND
         live = store.live
         if operation.proceed():
-            # What the cluster counts now: an older node may have changed it since.
+            # What the cluster counts now: it may have been changed since.
             live = cib.query_document(host)
             xml = change.read_kept_text(live, name)
         params = change.find_guest(live.records, name).params

@@ -242,7 +242,6 @@ def guest_params(guest: Guest, description: ClusterDescription) -> dict[str, str
     if guest.on_shutdown is not None:
         params["on_shutdown"] = guest.on_shutdown
     if guest.service:
-        # The agent of an earlier release would refuse to start a guest with an address among its scripts.
         params["monitor_scripts" if guest.service.probe.startswith("/") else "service_probe"] = guest.service.probe
         if 2 * (guest.boot_time or 0) > AGENTS_BOOT_TIMEOUT_S:
             params["boot_timeout"] = str(2 * (guest.boot_time or 0))
