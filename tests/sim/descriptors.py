@@ -54,7 +54,7 @@ class OpenFile:
         if not self.entry.volume.free and -(-self.entry.size // BLOCK) * BLOCK < self.position + len(data):
             raise error(errno.ENOSPC, self.path)
         self.entry.write(self.position, data)
-        self.entry.changed_at = self.node.world.wall_clock()
+        self.entry.changed_at = self.node.wall_clock()
         self.node.files.note_change(self.path)
         self.position += len(data)
 

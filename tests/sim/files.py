@@ -125,8 +125,9 @@ class Null(File):
 class Files:
     """A tree of files. Nothing in here is a step: played tools use it directly."""
 
-    def __init__(self, world, volume):
-        self.world = world
+    def __init__(self, node, volume):
+        self.node = node
+        self.world = node.world
         self.root = Folder(volume)
         self.on_change = None
         """Called with each path that changes."""
@@ -198,7 +199,7 @@ class Files:
         folder, name, _old, _real = self._walk(path, follow=False)
         if entry.volume is None:
             entry.volume, entry.inode = folder.volume, folder.volume.next_inode()
-            entry.changed_at = self.world.wall_clock()
+            entry.changed_at = self.node.wall_clock()
         folder.entries[name] = entry
         self.note_change(path)
         return entry

@@ -43,7 +43,7 @@ class NodeHost(Host):
         return self.world.clock - self.node.booted_at + 100.0
 
     def wall_clock(self):
-        return self.world.wall_clock()
+        return self.node.wall_clock()
 
     def sleep(self, seconds):
         self.world.sleep(seconds)

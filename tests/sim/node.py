@@ -45,6 +45,7 @@ class Node(Parts):
         self.is_cut_off = False
         self.boots = 0
         self.booted_at = 0.0
+        self.clock_ahead_s = 0.0
         self.is_broken = False
         """Whether its management controller cannot switch it on."""
         self.has_controller = True
@@ -69,7 +70,7 @@ class Node(Parts):
         self.logins = 0
         self.mounts = [("/", "ext4", "/dev/sda1", "rw")]
         self.unmounted = []
-        self.files = Files(world, world.new_volume())
+        self.files = Files(self, world.new_volume())
         for path in ("/etc", "/root", "/srv", "/sys", "/var/lib", "/var/log", "/var/tmp", "/var/cache"):
             self.files.make_folders(path)
         self.files.put("/dev/null", Null())
@@ -83,6 +84,10 @@ class Node(Parts):
 
     def __repr__(self):
         return f"<{self.name}>"
+
+    def wall_clock(self):
+        """Return the time of day as this machine has it."""
+        return self.world.wall_clock() + self.clock_ahead_s
 
     def next_pid(self):
         self._last_pid += 1
@@ -255,4 +260,4 @@ class ProcessTable(Folder):
 
     def _format_stat(self):
         idle = int((self.node.world.clock - self.node.booted_at) * 100)
-        return f"cpu  0 0 0 {idle} 0 0 0 0 0 0\nbtime {int(self.node.world.wall_clock() - idle / 100)}\n"
+        return f"cpu  0 0 0 {idle} 0 0 0 0 0 0\nbtime {int(self.node.wall_clock() - idle / 100)}\n"

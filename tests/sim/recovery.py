@@ -130,7 +130,7 @@ def _is_driven_away(partition, cluster, qemu):
 def _is_monitored_by_watch(qemu):
     """Tell whether kvmha cluster watch has just run its monitor, in the place of Pacemaker."""
     file = qemu.node.files.find(state_file.path(blocked_monitors.STATE_FILE, qemu.name))
-    return bool(file) and qemu.world.wall_clock() - file.changed_at < 30
+    return bool(file) and qemu.node.wall_clock() - file.changed_at < 30
 
 
 def _find_trouble(partition, cluster, guest, qemu):

@@ -94,7 +94,7 @@ class Switch:
             partition.note_fencing(name, action, node.name, client)
         else:
             self.world.note(f"{node.name}: cannot fence {name}")
-            partition.fencings.append((name, action, node.name, self.world.wall_clock(), client, "failed"))
+            partition.fencings.append((name, action, node.name, partition.wall_clock(), client, "failed"))
         for report in self.requests.pop(process):
             report(has_worked)
 
@@ -120,7 +120,7 @@ class Switch:
         """Run crm_mon with the fencings that are under way in the history."""
         partition = process.node.part(Pacemaker).partition
         seen = (each for each in self.requests if each.is_alive and self.world.can_reach(each.node, process.node))
-        now = self.world.wall_clock()
+        now = partition.wall_clock()
         pending = [(each.argv[1], each.argv[0], each.node.name, now, CONTROLLER, "pending") for each in seen]
         partition.fencings += pending
         try:

@@ -328,7 +328,7 @@ def _draw(process, count):
     return process.world.draw(process, count)
 
 
-redirect((time, "time"))(lambda process: process.world.wall_clock())
+redirect((time, "time"))(lambda process: process.node.wall_clock())
 redirect((time, "monotonic"))(lambda process: process.node.host.now())
 redirect((time, "sleep"))(lambda process, seconds: process.world.sleep(seconds))
 redirect((os, "getpid"), (posix, "getpid"))(lambda process: process.pid)
@@ -356,7 +356,7 @@ def _signal(process, number, handler):
 
 @redirect((system_log, "write"))
 def _log(process, identifier, text, *, priority=system_log.INFO, fields=None):
-    process.node.log.append((process.world.wall_clock(), identifier, text, {"PRIORITY": priority, **(fields or {})}))
+    process.node.log.append((process.node.wall_clock(), identifier, text, {"PRIORITY": priority, **(fields or {})}))
 
 
 # -------------------------------------------------------------------- threads

@@ -25,10 +25,10 @@ def format_time(seconds):
     return time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(seconds))
 
 
-def time_options(text, world):
+def time_options(text, now):
     """Return the options that tell crm_simulate the time, if anything in a CIB depends on it."""
     depends = "<date_expression" in text or 'name="last-failure-' in text
-    return ("--set-datetime", format_time(world.wall_clock())) if depends else ()
+    return ("--set-datetime", format_time(now)) if depends else ()
 
 
 class Synapse:
@@ -93,12 +93,12 @@ class Controller:
         if not self.partition.can_act():
             return
         text = self.partition.cib.text_to_read
-        self.settings, synapses = plan(text, time_options(text, self.world))
+        self.settings, synapses = plan(text, time_options(text, self.partition.wall_clock()))
         self.partition.members[0].node.files.tell_watches("/var/lib/pacemaker/pengine/pe-input.last")
         self.waiting = list(synapses)
         self.confirmed = set()
         interval = parse_interval_ms(self.partition.cib.find_property("cluster-recheck-interval", "15min")) / 1000
-        by_rule = int(self.settings.get("recheck-by", 0)) - self.world.wall_clock()
+        by_rule = int(self.settings.get("recheck-by", 0)) - self.partition.wall_clock()
         self._job_limit = int(self.partition.cib.find_property("node-action-limit", "0")) or JOBS
         self._rechecks += 1
         self.world.after(min(interval, by_rule + 1) if by_rule > -1 else interval, self._recheck, self._rechecks)
@@ -211,7 +211,7 @@ class Controller:
     def _execute(self, synapse, member):
         action = synapse.action
         if action.task != "notify" and action.meta.get("record_pending") != "false":
-            record(self.partition, action, Result(-1, self.world.wall_clock()))
+            record(self.partition, action, Result(-1, self.partition.wall_clock()))
         member.executor.submit(action, member.take_result)
         member.orders[action] = (self, synapse)
 
@@ -241,7 +241,7 @@ def take_result(partition, action, result, order):
             partition.cib.set_attribute(
                 action.node, f"fail-count-{name}", "INFINITY" if is_fatal else str(int(count) + 1)
             )
-        partition.cib.set_attribute(action.node, f"last-failure-{name}", str(int(partition.world.wall_clock())))
+        partition.cib.set_attribute(action.node, f"last-failure-{name}", str(int(partition.wall_clock())))
         partition.controller.abort()
     controller, synapse = order or (None, None)
     if controller is partition.controller and controller.running.get(synapse.id) is synapse:

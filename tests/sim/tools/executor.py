@@ -166,7 +166,7 @@ class Executor:
         following = queue[:1]
         if (rc, status) != call.last_result and not (call.is_cancelled and call.last_result):
             call.last_result = (rc, status)
-            call.report(action, Result(call.number, self.world.wall_clock() - took, rc, status, reason, took))
+            call.report(action, Result(call.number, self.node.wall_clock() - took, rc, status, reason, took))
         if action.interval_ms:
             if call.seen_changes != self.world.changes:
                 call.seen_changes = self.world.changes

@@ -272,7 +272,7 @@ class Image:
     # -------------------------------------------------------------------- data
 
     def _touch(self):
-        self.entry.changed_at = self.node.world.wall_clock()
+        self.entry.changed_at = self.node.wall_clock()
 
     def _begin_change(self):
         if not self.can_write:

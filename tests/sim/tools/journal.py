@@ -15,7 +15,7 @@ OWN_FIELDS = ("PRIORITY", "UNIT", "_SYSTEMD_UNIT")
 
 
 def write_entry(node, identifier, text, **fields):
-    node.log.append((node.world.wall_clock(), identifier, text, {"PRIORITY": system_log.INFO, **fields}))
+    node.log.append((node.wall_clock(), identifier, text, {"PRIORITY": system_log.INFO, **fields}))
 
 
 class JournalStream:

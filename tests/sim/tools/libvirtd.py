@@ -98,7 +98,7 @@ class Domain:
     def log(self, text):
         path = f"{LOG_FOLDER}/{self.name}.log"
         files = self.node.files
-        stamp = time.strftime("%Y-%m-%d %H:%M:%S.000+0000", time.gmtime(self.world.wall_clock()))
+        stamp = time.strftime("%Y-%m-%d %H:%M:%S.000+0000", time.gmtime(self.node.wall_clock()))
         log = files.find(path) or files.put(path, b"", 0o600)
         log.write(log.size, f"{stamp}: {text}\n".encode())
 

@@ -67,7 +67,7 @@ class Pacemaker:
         if self.is_running:
             self.wants_stop = True
             if self.has_joined and "shutdown" not in self.partition.cib.attributes(self.node.name):
-                self.partition.set_attribute(self.node.name, "shutdown", str(int(self.world.wall_clock())))
+                self.partition.set_attribute(self.node.name, "shutdown", str(int(self.partition.wall_clock())))
 
     def stop(self):
         """End the daemons, as the coordinator has ordered."""
@@ -159,6 +159,10 @@ class Partition:
         """By node and action, who waits for the fencing that is under way."""
         for member in members:
             member.partition = self
+
+    def wall_clock(self):
+        """Return the coordinator's time of day."""
+        return (self.members[0].node if self.members else self.world).wall_clock()
 
     def rank(self, member):
         return self.members.index(member) if member in self.members else 0
@@ -286,12 +290,12 @@ class Partition:
             self.note_fencing(name, action, delegate, client)
         elif delegate:
             self.world.note(f"{delegate}: cannot fence {name}")
-            self.fencings.append((name, action, delegate, self.world.wall_clock(), client, "failed"))
+            self.fencings.append((name, action, delegate, self.wall_clock(), client, "failed"))
             self._fire_path_unit()
         report(bool(delegate and has_worked))
 
     def note_fencing(self, name, action, delegate, client):
-        self.fencings.append((name, action, delegate, self.world.wall_clock(), client, "success"))
+        self.fencings.append((name, action, delegate, self.wall_clock(), client, "success"))
         if action != "on":
             self.cib.set_membership(name, in_ccm="false", expected="down", **OFFLINE)
             remove(list(self.cib.node_state(name)))
@@ -316,7 +320,7 @@ class Partition:
         """Start the alert agents on each member; they hear of fencing only."""
         env = {"kind": "fencing", "node": name, "rc": "0", "desc": description, "task": "st_notify_fence"}
         env = {f"CRM_alert_{key}": value for key, value in env.items()}
-        env["CRM_alert_timestamp_epoch"] = str(int(self.world.wall_clock()))
+        env["CRM_alert_timestamp_epoch"] = str(int(self.wall_clock()))
         for alert in self.cib.root.iterfind("configuration/alerts/alert"):
             options = {pair.get("name"): pair.get("value") for pair in alert.iterfind("instance_attributes/nvpair")}
             for member in self.members:

@@ -154,7 +154,7 @@ def read_given_cib(process):
     saved = {os.path.basename(word): word for word in process.argv if word.endswith(".xml")}
     argv = tuple(os.path.basename(word) if word in saved.values() else word for word in process.argv)
     if argv[0] == "crm_simulate" and "--set-datetime" not in argv:
-        argv += time_options(given, process.world)
+        argv += time_options(given, process.node.wall_clock())
     answer = (
         real_pacemaker.simulate(argv, given) if argv[0] == "crm_simulate" else real_pacemaker.ask(argv, "", given=given)
     )

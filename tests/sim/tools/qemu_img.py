@@ -120,7 +120,7 @@ def make_file(process, path, image_format, size, *backing):
     except ImageError as error:
         raise fail(f"{path}: {error}") from None
     entry.content = images.Qcow2(size, *backing) if image_format == "qcow2" else Disk(size)
-    entry.changed_at = process.world.wall_clock()
+    entry.changed_at = process.node.wall_clock()
     entry.image_locks.remove(lock)
     process.world.changed()
 

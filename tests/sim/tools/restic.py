@@ -283,7 +283,7 @@ class Restic:
 
     def backup(self, *paths):
         options = self._options
-        now = round(self._world.wall_clock() * 1000) * 10**6
+        now = round(self._process.node.wall_clock() * 1000) * 10**6
         with self._place.locked() as repository:
             parent = repository.find(options["--parent"]) if "--parent" in options else None
             if "--parent" in options and parent is None:

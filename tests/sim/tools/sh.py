@@ -146,7 +146,7 @@ def sleep(process):
 
 @program("date")
 def date(process):
-    now = process.world.wall_clock()
+    now = process.node.wall_clock()
     answers = {("+%s.%N",): f"{now:.9f}", ("+%s",): int(now), ("+%z",): "+0000"}
     answers[('+{"at": %s.%N}',)] = f'{{"at": {now:.9f}}}'
     if process.argv[1:] not in answers:

@@ -110,12 +110,12 @@ class Timer(Trigger):
         self.world.after(max(first, 0), self._elapse)
 
     def _has_missed_turn(self):
-        now = self.world.wall_clock()
+        now = self.manager.node.wall_clock()
         last = self.manager.stamps.setdefault(self.unit.name, now)
         return self.unit.get("Persistent") == "true" and calendar_events.find_next(self.event, last) < now
 
     def _find_wait_for_event(self):
-        now = round(self.world.wall_clock() - self.delay, 3)
+        now = round(self.manager.node.wall_clock() - self.delay, 3)
         return round(calendar_events.find_next(self.event, now) - now, 3) if self.event else math.inf
 
     def _elapse(self):
@@ -130,7 +130,7 @@ class Timer(Trigger):
                 self.seen_changes = world.changes
                 self.idle_since = world.clock
             self.fired_at = world.clock
-            self.manager.stamps[self.unit.name] = world.wall_clock()
+            self.manager.stamps[self.unit.name] = self.manager.node.wall_clock()
             self.manager.start(self.service.name, is_background=True)
 
     def _is_idle(self, wait):
