@@ -8,6 +8,8 @@ SECTOR = 512
 class Disk:
     """A sparse row of bytes. A guest writes one record to a sector."""
 
+    has_failed = False
+
     def __init__(self, size, records=()):
         self.size = size
         self.records = dict(records)

@@ -154,6 +154,8 @@ def _find_disks(node, host):
         device = node.files.find(path)
         if not isinstance(device, Device):
             raise Exit(20, f"open({path}) failed: No such file or directory")
+        if device.content.has_failed:
+            raise Exit(10, "pread(5,...,4096,0) in v08_md_disk_to_cpu failed: Input/output error")
         disks.append(device.content)
     return disks
 
@@ -205,10 +207,15 @@ def _detach(replica):
     drbd_connection.ping(replica)
     if replica.role == PRIMARY and replica.peer_disk != UP_TO_DATE:
         raise NotPlayed("a primary detaches the last disk with data")
+    drop_disk(replica)
+
+
+def drop_disk(replica):
+    """Go on without the disk below, as after an error of it. Its metadata stay as they are."""
     _close_disks(replica)
     state = {"replication": "Established", "progress": None} if replica.peer else {}
     replica.change(lower=None, disk=DISKLESS, disk_options={}, **state)
-    if replica.peer:
+    if replica.reaches_peer:
         replica.peer.change(peer_disk=DISKLESS, **state)
 
 

@@ -20,6 +20,8 @@ def drbdmeta(process):
     disk = process.node.files.get(path).content
     if disk.is_attached:
         raise Exit(20, f"Device '{minor}' is configured!")
+    if disk.has_failed:
+        raise Exit(10, "pread(5,...,4096,0) in v08_md_disk_to_cpu failed: Input/output error")
     if verb == "dump-md":
         return _format_bitmap(disk.drbd_metadata)
     if verb == "restore-md":

@@ -25,9 +25,12 @@ FAILED = 5
 class ThinPool:
     """A pool from which thin volumes get their blocks."""
 
-    def __init__(self, name, size):
+    def __init__(self, name, size, minor):
         self.name = name
         self.size = size
+        self.minor = minor
+        self.has_failed = False
+        """Whether the disk below answers each read and write with an error."""
         self.zeroes_blocks = True
         self.chunk_size = CHUNK
         self.volumes = []
@@ -66,7 +69,18 @@ class ThinVolume(Disk):
         pool.volumes.append(self)
         pool.has_status = True
 
+    @property
+    def has_failed(self):
+        return self.pool.has_failed
+
+    def read(self, offset, count):
+        if self.has_failed:
+            raise error(errno.EIO, self.name)
+        return super().read(offset, count)
+
     def write(self, offset, data):
+        if self.has_failed:
+            raise error(errno.EIO, self.name)
         if not self.is_writable:
             raise error(errno.EPERM, self.name)
         if offset + len(data) > self.size:
@@ -75,6 +89,8 @@ class ThinVolume(Disk):
         self._allocate([(offset, offset + len(data))])
 
     def copy_from(self, records, start=0, end=None):
+        if self.has_failed:
+            raise error(errno.EIO, self.name)
         before = self.records
         super().copy_from(records, start, end)
         self._allocate([(offset, offset + SECTOR) for offset, _record in before.items() ^ self.records.items()])
@@ -106,16 +122,39 @@ class Lvm:
         self.devices = {}
         """By volume group, the major and minor numbers of its devices, if they are not the usual disk."""
         self.volumes = {}
+        self.lost_pools = {}
+        self.lost_volumes = {}
+        """Those on a disk that is gone. LVM knows nothing of them; the device mapper keeps them until a reboot."""
 
     def add_pool(self, name, size):
         """Do what an administrator does with vgcreate and lvcreate --type thin-pool."""
-        self.pools[name] = ThinPool(name, size)
+        minors = (pool.minor + 1 for pool in (*self.pools.values(), *self.lost_pools.values()))
+        self.pools[name] = ThinPool(name, size, max(minors, default=POOL_MINORS))
         self._show_pools()
 
+    def fail_group(self, group, *, is_gone):
+        """Let the disk of a volume group fail. Unless it is gone, LVM can still read its own metadata."""
+        for pool in (pool for name, pool in list(self.pools.items()) if name.startswith(f"{group}/")):
+            pool.has_failed = True
+            if is_gone:
+                self.lost_pools[pool.name] = self.pools.pop(pool.name)
+                self.lost_volumes |= {volume.name: self.volumes.pop(volume.name) for volume in pool.volumes}
+
+    def revive_groups(self):
+        """Let the failed disks work again, with what they held, unless new ones have taken their names."""
+        for pool in self.lost_pools.values():
+            if self.pools.setdefault(pool.name, pool) is pool:
+                self.volumes |= {volume.name: volume for volume in pool.volumes}
+        self.lost_pools, self.lost_volumes = {}, {}
+        for pool in self.pools.values():
+            pool.has_failed = False
+        if self.node.is_up:
+            self.boot()
+
     def _show_pools(self):
-        for minor, pool in enumerate(self.pools.values(), POOL_MINORS):
+        for pool in self.pools.values():
             self.node.files.make_folders("/sys/module/dm_thin_pool")
-            self._show_device(minor, pool, pool.name, "-tpool")
+            self._show_device(pool.minor, pool, pool.name, "-tpool")
 
     def _show_device(self, minor, pool, name, suffix=""):
         """Return the folder that a pool or one of its volumes gets in /sys."""
@@ -126,9 +165,6 @@ class Lvm:
         files.put(f"{folder}/dm/uuid", f"LVM-{name.partition('/')[0]:0<64}\n")
         return folder
 
-    def find_minor(self, pool):
-        return POOL_MINORS + list(self.pools).index(pool.name)
-
     def boot(self):
         self._show_pools()
         for volume in self.volumes.values():
@@ -136,19 +172,24 @@ class Lvm:
                 self.activate(volume)
 
     def power_off(self):
-        for volume in self.volumes.values():
+        for volume in (*self.volumes.values(), *self.lost_volumes.values()):
             volume.is_attached = False
             self.deactivate(volume)
+        for pool in self.lost_pools.values():
+            pool.has_status = False
+            hide_device(self.node, f"dm-{pool.minor}", MAJOR, pool.minor)
 
     def activate(self, volume):
         if volume.device is None:
-            taken = {each.device.minor for each in self.volumes.values() if each.device}
+            volume.pool.has_status = True
+            volumes = (*self.volumes.values(), *self.lost_volumes.values())
+            taken = {each.device.minor for each in volumes if each.device}
             minor = min(set(range(len(taken) + 1)) - taken)
             volume.device = self.node.files.put(f"/dev/dm-{minor}", Device(MAJOR, minor, volume))
             for path in (mapper_path(volume.name), f"/dev/{volume.name}"):
                 self.node.files.put(path, Link(f"../dm-{minor}"))
             folder = self._show_device(minor, volume.pool, volume.name)
-            self.node.files.put(f"{folder}/slaves/dm-{self.find_minor(volume.pool)}", b"")
+            self.node.files.put(f"{folder}/slaves/dm-{volume.pool.minor}", b"")
 
     def deactivate(self, volume):
         if volume.device is not None:
@@ -166,7 +207,7 @@ class Lvm:
     def require_group(self, name):
         group = name.partition("/")[0]
         if not any(pool.startswith(f"{group}/") for pool in self.pools):
-            raise Exit(FAILED, f'  Volume group "{group}" not found')
+            raise Exit(FAILED, f'  Volume group "{group}" not found\n  Cannot process volume group {group}')
         return group
 
     def apply_to_each(self, names, change):
@@ -230,7 +271,7 @@ def _describe(lvm, name):
         return row | {
             "segtype": "thin-pool", "lv_size": pool.size, "data_percent": _format_percent(pool.used, pool.size),
             "metadata_percent": "10.00", "zero": int(pool.zeroes_blocks), "pool_lv": "", "origin": "", "thin_id": "",
-            "lv_tags": "", "lv_kernel_major": MAJOR, "lv_kernel_minor": lvm.find_minor(pool),
+            "lv_tags": "", "lv_kernel_major": MAJOR, "lv_kernel_minor": pool.minor,
             "chunk_size": pool.chunk_size,
         }  # fmt: skip
     volume = lvm.volumes[name]
@@ -418,9 +459,14 @@ POOL_LINES = {
 @program("dmsetup")
 def dmsetup(process):
     if describe := POOL_LINES.get(process.argv[1:]):
-        pools = (pool for pool in process.node.part(Lvm).pools.values() if pool.has_status)
+        lvm = process.node.part(Lvm)
+        lines = {pool: describe(pool) for pool in (*lvm.pools.values(), *lvm.lost_pools.values()) if pool.has_status}
+        if describe is _format_status:
+            # The kernel cannot read the metadata of these pools.
+            lines |= {pool: "Fail" for pool in lvm.lost_pools.values() if pool.has_status}
         return "".join(
-            f"{mapper_name(pool.name)}-tpool: 0 {pool.size // SECTOR} thin-pool {describe(pool)}\n" for pool in pools
+            f"{mapper_name(pool.name)}-tpool: 0 {pool.size // SECTOR} thin-pool {line}\n"
+            for pool, line in lines.items()
         )
     if process.argv[1] != "message" or process.argv[-1] not in ("reserve_metadata_snap", "release_metadata_snap"):
         raise NotPlayed(process.argv)
