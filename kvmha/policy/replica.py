@@ -128,6 +128,8 @@ class Volume(Record):
     """None: DRBD 8.4 knows no quorum. True also where none is configured."""
     size_kib: int | None = None
     """Told with statistics only."""
+    lower_pending: int = 0
+    """The requests that the disk below has not answered yet; told with statistics only."""
 
 
 class PeerVolume(Record):

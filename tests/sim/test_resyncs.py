@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 import pytest
 
 from tests.sim import invariants, pace, pair
 from tests.sim.guests import END
+from tests.sim.test_needless_restarts import alerts
 from tests.sim.test_real_time import ALL_ON_N1, ALL_ON_N2, expect_places
+from tests.sim.tools import drbd_order
 from tests.sim.tools.drbd import Drbd
 
 
@@ -85,3 +88,35 @@ def test_a_stop_in_maintenance_does_not_wait():
     assert world.clock == began_at
     assert world.run("n1", *maintenance, "false").rc == 0
     pace.speed_up(world)
+
+
+def list_caught_up(world):
+    return [text.partition("-")[0] for _at, text in world.events if "has caught up" in text]
+
+
+def test_a_resync_that_stands_still_lets_the_others_pass_and_people_are_told():
+    world = pair.busy_pair()
+    world.kvmha("n1", "guest set db1 priority=9", rc=0)
+    drbd_order.stall_resync(world, "db1-vda")
+    begin_resync(world, 30, crashes=True)
+    guests = invariants.find_qemus(world)
+    assert world.wait_until(lambda: len(list_caught_up(world)) == 3, 300)
+    (alert,) = alerts(world, "resync-stalled")
+    assert alert.startswith("db1-vda: its resync to n2 makes no progress")
+    points = json.loads(world.kvmha("n1", "status --json").out)["points"]
+    (point,) = (each for each in points if "makes no progress" in each["said"])
+    assert point["remedies"][0]["node"] == "n2"
+    assert invariants.find_qemus(world) == guests
+    assert "fences" not in world.story(1000)
+    drbd_order.end_stalls(world)
+    assert world.wait_until(lambda: "db1" in list_caught_up(world), 60)
+
+
+def test_a_resync_that_a_new_connection_mends_needs_nobody():
+    world = begin_resync(pair.pair(), 60)
+    (guest,) = invariants.find_qemus(world)
+    for name in ("web1-vda", "web1-vdb"):
+        drbd_order.stall_resync(world, name, until_reconnect=True)
+    assert world.wait_until(lambda: len(list_caught_up(world)) == 2, 480)
+    assert invariants.find_qemus(world) == [guest]
+    assert len(alerts(world, "resync-stalled")) == 2

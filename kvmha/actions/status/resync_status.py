@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 from kvmha.host import Host
+from kvmha.policy import resync_progress
 from kvmha.policy.formats import format_bytes, format_count, format_duration
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
 from kvmha.tools.drbd import resyncs
+from kvmha.tools.pacemaker import attrd_updater
 
 SAMPLE_S = 2.0
+
+QUERY_TIMEOUT_S = 10.0
 
 STANDBY = "until then, a standby of the source would shut these guests down"
 """Pacemaker stops what no other node can run, and asks no agent before."""
 
 
 def gather_points(host: Host) -> tuple[ProtectionPoint, ...]:
-    """Return one point while anything is resynchronised, which takes SAMPLE_S. Raises CommandError."""
+    """Return the points while anything is resynchronised, which takes SAMPLE_S. Raises CommandError."""
     before = resyncs.query(host)
     if not before:
         return ()
@@ -27,10 +31,24 @@ def gather_points(host: Host) -> tuple[ProtectionPoint, ...]:
     speed = round(1024 * resyncs.count_copied_kib(before, after) / (host.now() - began_at))
     remaining = 1024 * sum(each.remaining_kib for each in after)
     work = f"{format_bytes(remaining)} of {format_count(len(after), 'disk')} to go"
-    if speed:
+    stalls = _gather_stalls(host)
+    if stalls:
+        message = f"not known when protection is back: {work}"
+    elif speed:
         message = f"protection is back in about {format_duration(remaining / speed)}: {work} at {format_bytes(speed)}/s"
     else:
         message = f"not known when protection is back: {work}, and nothing was copied in {SAMPLE_S:.0f} s"
     running = [each.resource for each in after if not each.is_paused]
     turn = f"copying {format_first_three(running)}" if running else "all are paused"
-    return (ProtectionPoint(name="resync", level=REDUCED, said=f"{message}; {turn}; {STANDBY}"),)
+    return (*stalls, ProtectionPoint(name="resync", level=REDUCED, said=f"{message}; {turn}; {STANDBY}"))
+
+
+def _gather_stalls(host: Host) -> list[ProtectionPoint]:
+    """Return a point for each resynchronisation that the watch of its receiving node has found stalled."""
+    by_node = attrd_updater.query_all(host, resync_progress.STALLED_ATTRIBUTE, timeout=QUERY_TIMEOUT_S) or {}
+    points = []
+    for node, value in sorted(by_node.items()):
+        for resource, _, paused_by in (word.rpartition(":") for word in value.split()):
+            problem, remedy = resync_progress.describe_stall(resource, node, paused_by)
+            points.append(ProtectionPoint(name="resync", level=REDUCED, said=problem, remedy=remedy))
+    return points

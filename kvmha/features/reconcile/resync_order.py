@@ -3,6 +3,8 @@
 The order is set in the kernel, which goes on to the next disk by itself, and only among the devices that receive.
 A device also waits for one that its peer has paused (_drbd_may_sync_now in drbd_worker.c), so two nodes with lasting
 orders that differ would wait for each other for ever.
+
+Invariant: none waits for one that has stalled, or that somebody has paused. Those are in no order.
 """
 
 from __future__ import annotations
@@ -12,6 +14,8 @@ from collections.abc import Callable
 
 from kvmha.cluster.description import primary_role
 from kvmha.features.migration.context import MigrationContext
+from kvmha.features.reconcile.stalled_resyncs import StalledResyncs
+from kvmha.host import Host
 from kvmha.ocf import state_file
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.tools import drbd
@@ -24,10 +28,20 @@ STATE_FILE = ("resyncs", "order")
 
 
 def order_resyncs(context: MigrationContext, say: Callable[[str], None]) -> bool:
-    """Set that order, or take it back from the devices that are done. Raises CommandError, OSError."""
-    host = context.host
+    """Keep that order, and see to what has stalled; tell whether nothing is received. Raises CommandError, OSError."""
+    receiving = _list_receiving(context)
+    stalls = StalledResyncs(context, say)
+    stalled = stalls.find(receiving)
+    try:
+        _set_order(context.host, [each for each in receiving if each not in stalled and not each.paused_by], say)
+    finally:
+        stalls.handle(stalled)
+    return not receiving and stalls.is_done
+
+
+def _set_order(host: Host, queue: list[Resync], say: Callable[[str], None]) -> None:
+    """Have each of these devices wait for the one before, and take the order back from all others."""
     noted = state_file.read(host, *STATE_FILE)
-    queue = _list_queue(context)
     # An order in DRBD's configuration is the administrator's.
     if len(queue) < 2 or any(resyncs.has_order(host, each.resource) for each in queue if str(each.minor) not in noted):
         queue = []
@@ -36,7 +50,7 @@ def order_resyncs(context: MigrationContext, say: Callable[[str], None]) -> bool
     # drbdadm adjust removes the option.
     is_kept = all(each.is_paused for each in queue[1:])
     if wanted == noted and is_kept:
-        return True
+        return
     changed = {minor: after for minor, after in wanted.items() if not is_kept or noted.get(minor) != after}
     state_file.write(host, *STATE_FILE, {**noted, **dict.fromkeys(changed, "unknown")})
     for minor in sorted(noted.keys() - wanted.keys()):
@@ -48,16 +62,17 @@ def order_resyncs(context: MigrationContext, say: Callable[[str], None]) -> bool
     state_file.write(host, *STATE_FILE, wanted)
     if wanted.keys() - noted.keys():
         say(f"replicas catch up in this order: {', '.join(each.resource for each in queue)}")
-    return True
 
 
-def _list_queue(context: MigrationContext) -> list[Resync]:
+def _list_receiving(context: MigrationContext) -> list[Resync]:
     """Return the devices that receive: those of running guests first, then by priority, then the quickest guest."""
     live = context.cib
     own = {each.params.get("drbd_resource") for each in live.primitives() if each.agent == DRBD_AGENT}
     if not own:
         return []
-    receiving = {each.minor: each for each in resyncs.query(context.host) if each.is_target and each.resource in own}
+    # Of two sources, one is paused.
+    paused_first = sorted(resyncs.query(context.host), key=lambda each: not each.is_paused)
+    receiving = {each.minor: each for each in paused_first if each.is_target and each.resource in own}
     guests = {disk: guest for guest, disks in primary_role.list_ties(live).items() for disk in disks}
     remaining: Counter[str] = Counter()
     for each in receiving.values():

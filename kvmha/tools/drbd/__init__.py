@@ -102,6 +102,7 @@ def _volume(fields: dict[str, Any]) -> Volume:
         is_open=_parse_yes_no(fields.get("open")),
         has_quorum=_parse_yes_no(fields.get("quorum")),
         size_kib=_parse_number(fields.get("size")),
+        lower_pending=_parse_number(fields.get("lower-pending")) or 0,
     )
 
 

@@ -28,6 +28,8 @@ class Resync(Record):
     is_target: bool
     is_paused: bool
     remaining_kib: int
+    paused_by: str = ""
+    """``user`` after pause-sync on this node, ``peer`` after that on the other one; empty for resync-after."""
 
 
 def query(host: Host) -> list[Resync]:
@@ -43,6 +45,7 @@ def query(host: Host) -> list[Resync]:
             is_target=volume.replication in RECEIVING,
             is_paused=volume.replication.startswith("Paused"),
             remaining_kib=volume.out_of_sync_kib or 0,
+            paused_by=_find_pauser(volume.resync_suspended),
         )
         for replica in replicas
         for own in replica.volumes
@@ -50,6 +53,11 @@ def query(host: Host) -> list[Resync]:
         for volume in peer.volumes
         if volume.number == own.number and volume.replication in (*SENDING, *RECEIVING)
     ]
+
+
+def _find_pauser(resync_suspended: str) -> str:
+    causes = resync_suspended.split(",")
+    return "" if "dependency" in causes else next((cause for cause in ("user", "peer") if cause in causes), "")
 
 
 def count_copied_kib(before: Iterable[Resync], after: Iterable[Resync]) -> int:

@@ -265,7 +265,7 @@ def _work_through(one, other, bitmap, goes_on):
     while bitmap.ranges:
         one.progress = other.progress = (bitmap.size, total)
         one.world.sleep(max(total / (int(rate[:-1]) * UNITS[rate[-1]]), one.world.part(Pace).resync_s) / PARTS)
-        one.world.wait_until(lambda: not drbd_order.is_paused(one))
+        one.world.wait_until(lambda: drbd_order.may_go_on(one))
         if not goes_on():
             return
         yield bitmap.take(-(-total // PARTS))

@@ -1,4 +1,4 @@
-"""DRBD's option resync-after: which resynchronisations wait (_drbd_may_sync_now in drbd_worker.c)."""
+"""DRBD's option resync-after: which resynchronisations wait (_drbd_may_sync_now in drbd_worker.c), or stand still."""
 
 from __future__ import annotations
 
@@ -7,6 +7,40 @@ from tests.sim.programs import Exit
 OPTION = "resync-after"
 
 PAUSED = {"SyncSource": "PausedSyncS", "SyncTarget": "PausedSyncT"}
+
+
+class Stalls:
+    """The resources whose resynchronisations copy nothing, and stay in SyncTarget; a part of the world."""
+
+    def __init__(self, _world):
+        self.lasting = set()
+        self.of_connection = {}
+        """By resource, the number of the one connection that is hit, as its source counts."""
+
+
+def stall_resync(world, name, *, until_reconnect=False):
+    """Have a resource's resynchronisations stand still from now on, or only the one that runs."""
+    world.note(f"{name}: its resync stands still")
+    if until_reconnect:
+        from tests.sim.tools.drbd import Drbd
+
+        sides = (node.part(Drbd).replicas[name] for node in world.nodes.values())
+        source = next(side for side in sides if side.replication == "SyncSource")
+        world.part(Stalls).of_connection[name] = source.connections
+    else:
+        world.part(Stalls).lasting.add(name)
+
+
+def end_stalls(world):
+    """Undo ``stall_resync``."""
+    world.parts.pop(Stalls, None)
+    world.changed()
+
+
+def may_go_on(source):
+    stalls = source.world.part(Stalls)
+    is_hit = source.name in stalls.lasting or stalls.of_connection.get(source.name) == source.connections
+    return not is_paused(source) and not (is_hit and source.replication == "SyncSource")
 
 
 def _walk(module, minor):
