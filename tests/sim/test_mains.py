@@ -91,6 +91,20 @@ def test_one_alert_has_the_command_that_lets_all_guests_go_on(lost, left):
     expect_places(world, dict.fromkeys(PLACES, left))
 
 
+def test_a_confirmation_lets_the_survivors_guests_write_at_once_and_first():
+    world = mains.with_controllers()
+    hit(world, faults.MAINS, "n2")
+    world.sleep(240)
+    own = invariants.find_qemus(world)
+    assert {each.is_held for each in own} == {True}
+    command = world.start("n1", "kvmha", "cluster", "start", "--without", "n2", "--confirm", "n2")
+    assert world.wait_until(lambda: not any(each.is_held for each in own), 17)
+    assert invariants.find_qemus(world) == own
+    world.finish(command)
+    assert (command.rc, command.out.text().count("its I/O goes on")) == (0, len(own))
+    expect_places(world, dict.fromkeys(PLACES, "n1"))
+
+
 # --------------------------------------------------------------- a power strip
 
 

@@ -175,15 +175,20 @@ def switch_power(host: Host, facts: Facts, target: str, node: str, action: str) 
     return switch_devices(host, facts, select_devices(facts, target, node), target, action)
 
 
-def switch_devices(host: Host, facts: Facts, devices: Iterable[FenceDevice], target: str, action: str) -> str:
-    """Do the same by the devices of one level. Raises CommandError, OSError, ValueError."""
+def switch_devices(
+    host: Host, facts: Facts, devices: Iterable[FenceDevice], target: str, action: str, *, limit_s: float = 0.0
+) -> str:
+    """Do the same by the devices of one level, each within ``limit_s`` if that is given.
+
+    Raises CommandError, OSError, ValueError.
+    """
     devices = tuple(devices)
     if action == "reboot" and len(devices) > 1:
         # As Pacemaker does: a node with two supplies would never be without both.
         switch_devices(host, facts, devices, target, OFF)
         switch_devices(host, facts, devices, target, ON)
         return action
-    states = {_run_agent(host, facts, device, target, action)[0] for device in devices}
+    states = {_run_agent(host, facts, device, target, action, limit_s)[0] for device in devices}
     if action != fence_agent.STATUS:
         return action
     return states.pop() if len(states) == 1 else "mixed"
@@ -222,9 +227,11 @@ def restore_power(host: Host, facts: Facts, devices: Sequence[FenceDevice], targ
     return was_off
 
 
-def _run_agent(host: Host, facts: Facts, device: FenceDevice, target: str, action: str) -> tuple[str, float]:
+def _run_agent(
+    host: Host, facts: Facts, device: FenceDevice, target: str, action: str, limit_s: float = 0.0
+) -> tuple[str, float]:
     """Run an action; return the power that ``status`` has found, and the seconds that the agent took."""
-    limit_s = _switch_limit(facts, device, action)
+    limit_s = limit_s or _switch_limit(facts, device, action)
     metadata = fence_agent.metadata(host, device.agent, timeout=limit_s)
     params = fence_agent.resolve_secrets(host, device.id, device.params)
     values = fence_agent.build_options(params, metadata, action=action, target=target)

@@ -36,6 +36,7 @@ from kvmha.policy.data_loss import DataLoss
 from kvmha.policy.fencing_proof import OFF, ON
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.resources.drbd import late_resume
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
 from kvmha.tools.linux import run_space
@@ -51,6 +52,12 @@ POLL_S = 2.0
 
 JOIN_S = 10.0
 """Seconds that a corosync which has just started needs to find the others, and a Pacemaker to reach its fencer."""
+
+LAST_CHANCE_S = 6.0
+"""Seconds for a fence device by which the cluster is failing to fence a node: guests stand still meanwhile."""
+
+RESUME_S = 60.0
+"""Seconds to let the I/O of this node's guests go on."""
 
 GRACE_S = 30.0
 """Seconds for which an idle cluster may still start a guest: a replica gets its score from its next monitor."""
@@ -210,6 +217,7 @@ class ColdStart:
             self._start_pacemaker()
             self._confirm_off(dead)
             self._force_quorum(dead)
+            self._resume_io()
             self._wait_idle()
             self._remove_hold()
             result = StartResult()
@@ -304,8 +312,9 @@ class ColdStart:
             )
 
     def _ensure_off(self, node: str, confirm: Callable[[str, str], None]) -> None:
+        limit_s = LAST_CHANCE_S if _has_failed_fencing(self._query_status(), node) else 0.0
         try:
-            was_on = self._nodes.switch(node, OFF, is_dry_run=self._is_dry_run)
+            was_on = self._nodes.switch(node, OFF, is_dry_run=self._is_dry_run, query_limit_s=limit_s)
         except NoDeviceAnswers as error:
             self._report(str(error))
             if not self._is_dry_run:
@@ -385,6 +394,14 @@ class ColdStart:
         if votes.total is not None and votes.quorum is not None and votes.total < votes.quorum:
             self._host.run(*corosync_quorumtool.expect_argv(votes.total), timeout=QUERY_TIMEOUT_S)
             self._report(f"expected votes: {votes.total} instead of {votes.expected}, until a node returns")
+
+    def _resume_io(self) -> None:
+        """Let this node's guests write again, before the cluster is busy with the others. Else a monitor does it."""
+        try:
+            for disk in late_resume.resume_all(self._host, timeout=RESUME_S):
+                self._report(f"{disk}: its I/O goes on")
+        except (CommandError, OSError) as error:
+            self._report(f"I/O stays suspended until the next monitor: {error}")
 
     def _wait_idle(self) -> tuple[str, ...]:
         """Wait until the cluster is idle, or all runs but fence devices: a dead node's takes a minute to fail.
@@ -487,6 +504,12 @@ def _is_steady(snapshot: ClusterSnapshot, later: ClusterStatus) -> bool:
         if is_changing or is_recovering or has_moved:
             return False
     return True
+
+
+def _has_failed_fencing(status: ClusterStatus | None, node: str) -> bool:
+    """Tell whether the cluster waits for the fencing of a node, and all its devices have failed at that before."""
+    seen = status.node(node) if status is not None else None
+    return status is not None and seen is not None and seen.is_unclean and node in status.last_fencings("failed")
 
 
 def _has_coordinator(status: ClusterStatus) -> bool:

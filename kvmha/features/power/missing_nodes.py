@@ -64,10 +64,10 @@ class ClusterNodes:
         states = ("standby", "maintenance")
         return {node.name for node in nodes if any(cib.is_true(node.attributes.get(s, ""), False) for s in states)}
 
-    def query_power(self, node: str) -> tuple[str, tuple[FenceDevice, ...]]:
+    def query_power(self, node: str, *, limit_s: float = 0.0) -> tuple[str, tuple[FenceDevice, ...]]:
         """Return a node's power, on, off or mixed, by the first level of devices that answers, and those devices.
 
-        Raises NoDeviceAnswers.
+        ``limit_s`` shortens the wait for each device. Raises NoDeviceAnswers.
         """
         errors = []
         for level in fence_levels.list_levels(self.facts, node, users=(self.here,)):
@@ -75,17 +75,18 @@ class ClusterNodes:
             if level.switches and not level.of_kind(UNKNOWN):
                 devices = fence_levels.get_configured(self.facts, level.switches)
                 try:
-                    return fence_trials.switch_devices(self._host, self.facts, devices, node, STATUS), devices
+                    power = fence_trials.switch_devices(self._host, self.facts, devices, node, STATUS, limit_s=limit_s)
+                    return power, devices
                 except DEVICE_ERRORS as error:
                     errors.append(f"{devices[0].id}: {error}")
         raise NoDeviceAnswers(
             about(node, f"no fence device reports its power state ({'; '.join(errors) or 'none switches it'})")
         )
 
-    def switch(self, node: str, wanted: str, *, is_dry_run: bool = False) -> bool:
+    def switch(self, node: str, wanted: str, *, is_dry_run: bool = False, query_limit_s: float = 0.0) -> bool:
         """Bring a node's power to on or off; tell whether that needs a switch. Raises NoDeviceAnswers, UserError."""
         assert wanted in (ON, OFF)
-        power, devices = self.query_power(node)
+        power, devices = self.query_power(node, limit_s=query_limit_s)
         if power == wanted or is_dry_run:
             return power != wanted
         try:

@@ -1,7 +1,7 @@
 """Resume the I/O that handlers have left suspended when their time was up, once the peer is fenced or excluded.
 
 DRBD calls no handler again until the connection is lost once more. So a monitor does their work, for all replicas of
-the node; the next one retries what has failed.
+the node; the next one retries what has failed. A command that has ended the wait for a fencing does it at once.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.peer_fencing import FENCED, OUTDATED
-from kvmha.resources.drbd import replica_state
+from kvmha.resources.drbd import fencing_queue, replica_state
 from kvmha.resources.drbd.fencing_cases import query_limit
 from kvmha.resources.drbd.fencing_queue import Request
 from kvmha.resources.drbd.handler_call import HandlerCall
@@ -60,7 +60,7 @@ def resume_io(agent: Agent, replica: Replica) -> list[str]:
     call.deadline = host.now() + min(LIMIT, agent.time_left(RESERVE))
     try:
         waiting = [replica, *_list_others(call, replica.resource)]
-        return _resume(agent, call, [_name_peers(agent, each) for each in waiting])
+        return _resume(agent, call, [_name_peers(agent, each) for each in waiting])[1]
     except (CommandError, OSError) as error:
         agent.report.log(f"{replica.resource}: I/O stays suspended: {error}", warning=True)
         return []
@@ -68,7 +68,26 @@ def resume_io(agent: Agent, replica: Replica) -> list[str]:
         _put_off(host, INTERVAL)
 
 
-def _resume(agent: Agent, call: HandlerCall, replicas: list[Replica]) -> list[str]:
+def resume_all(host: Host, *, timeout: float) -> list[str]:
+    """Check for all replicas of kvmha's agents whose handlers have ended; return those that go on.
+
+    Raises CommandError, OSError.
+    """
+    waiting = [
+        replica_state.with_peer_names(each, values)
+        for each in drbd.replicas(host)
+        if each.waits_for_fencing and (values := _read_state(host, each.resource)).get("fencing")
+        if not fencing_queue.is_served(host, each.resource)
+    ]
+    if not waiting:
+        return []
+    name = waiting[0].resource
+    call = HandlerCall(OcfEnv(action="monitor", instance=name, params={"drbd_resource": name}, timeout=timeout), host)
+    return _resume(call, call, waiting)[0]
+
+
+def _resume(agent: Agent, call: HandlerCall, replicas: list[Replica]) -> tuple[list[str], list[str]]:
+    """Return the resources whose I/O goes on, and those whose held role has to step down."""
     requests: dict[str, list[Request]] = {}
     for replica in replicas:
         request = Request(
@@ -82,12 +101,14 @@ def _resume(agent: Agent, call: HandlerCall, replicas: list[Replica]) -> list[st
     for name, peer in peers.items():
         codes = peer.check(requests[name]) if call.time_left() else {}
         waiting.update(each.resource for each in requests[name] if codes.get(each) not in (OUTDATED, FENCED))
+    resumed = []
     for replica in replicas:
         if replica.resource not in waiting and agent.time_left(1.0):
             for argv in commands.resume_argvs(replica):
                 agent.host.run(*argv, timeout=max(agent.time_left(), 1.0))
             agent.report.log(f"{replica.resource}: I/O resumed, as {', '.join(_list_lost(replica))} cannot be promoted")
-    return [resource for peer in peers.values() for resource in peer.clear_way()]
+            resumed.append(replica.resource)
+    return resumed, [resource for peer in peers.values() for resource in peer.clear_way()]
 
 
 def _list_lost(replica: Replica) -> list[str]:
