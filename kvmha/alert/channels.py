@@ -35,7 +35,15 @@ OTHERS = "others"
 
 CHANNEL_TIMEOUT_S = 15.0
 
-URGENT_KINDS = ("double-run", "drbd-split-brain", "fencing-failed", "incident", "node-lost", "node-not-fenced")
+URGENT_KINDS = (
+    "boot-loop",
+    "double-run",
+    "drbd-split-brain",
+    "fencing-failed",
+    "incident",
+    "node-lost",
+    "node-not-fenced",
+)
 """Kinds that do not count towards the limit of an hour, and are sent beyond it."""
 
 BLOCKING_OPERATIONS = ("migrate_to", "stop")

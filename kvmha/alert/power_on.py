@@ -9,6 +9,7 @@ the configuration is read again right before. A node whose device has merely cut
 and must stay cut off.
 
 A node in somebody's standby or maintenance that the cluster has lost stays off: they may have their hands in it.
+So does one in a boot loop (``boot_loop``), for as long as no guest needs it: its note stays, and the timer checks that.
 
 handlers/power-on first writes a note of each such node to disk, which stays until the node has power, is to stay off,
 or people know. kvmha-power.timer acts on a note that this agent has left, and so does the next boot: one of a
@@ -24,13 +25,13 @@ from collections.abc import Mapping
 from typing import NoReturn
 
 from kvmha import alert
-from kvmha.alert import Alert, transient_standby
+from kvmha.alert import Alert, boot_loop, transient_standby
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import shutdown
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
-from kvmha.remedy import advise
+from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
 from kvmha.tools.pacemaker.cib import Cib
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
@@ -39,6 +40,7 @@ from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
 # "st_notify_fence" (seen with 2.1.5): only the history tells whether it was a reboot.
 NODE_VARIABLE = "CRM_alert_node"
 RC_VARIABLE = "CRM_alert_rc"
+DESCRIPTION_VARIABLE = "CRM_alert_desc"
 
 # How often the coordinator tries, and the seconds between two looks; handlers/power-on has waited before the first.
 ATTEMPTS = 2
@@ -65,8 +67,13 @@ NOTES_FOLDER = "/var/lib/pacemaker/kvmha-power-on"
 hacluster, whose folder is the one above.
 """
 
-MAX_NOTE_AGE_S = 86_400.0
-"""Seconds after which a noted node is no longer switched on."""
+SETTLE_S = 30.0
+"""Seconds after a fencing by which the remaining replicas have their scores."""
+
+IN_LOOP = "it is in a boot loop"
+
+SLACK_S = 5.0
+"""Seconds by which the times of one event may differ in the history, the alert and this node's clock."""
 
 BOOT_TIMEOUT_S = 600.0
 """Seconds that the cluster's services may take to come up after a boot."""
@@ -74,15 +81,16 @@ BOOT_TIMEOUT_S = 600.0
 POLL_S = 5.0
 
 
-def find_reason_against(status: ClusterStatus, node: str) -> str:
+def find_reason_against(host: Host, status: ClusterStatus, node: str) -> str:
     """Return why a fenced node must not be switched on; empty if it may."""
     if any(other.is_online and shutdown.ATTRIBUTE in other.attributes for other in status.nodes):
         return "the cluster shuts down"
-    last = _find_last(status, node, "success")
+    last = _find_last(host, status, node, "success")
     is_back = any(each.name == node and (each.is_online or each.is_pending) for each in status.nodes)
     if any(fencing.target == node and fencing.status == "pending" for fencing in status.fencings):
         return IS_BACK if is_back else UNDER_WAY
-    if last is not None and last.action == "on":
+    # A power-on after the fencing removes the note.
+    if last is not None and last.action == "on" and not host.exists(f"{NOTES_FOLDER}/{node}"):
         return "it was switched on"
     if last is not None and last.action == "off":
         # Somebody may be working on the open machine.
@@ -116,9 +124,17 @@ def _tell_of_wait(host: Host, status: ClusterStatus, node: str) -> None:
     alert.tell(host, "node-awaited", node, problem + remedy)
 
 
-def _find_last(status: ClusterStatus, node: str, *results: str) -> FenceEvent | None:
-    events = [fencing for fencing in status.fencings if fencing.target == node and fencing.status in results]
-    return max(events, key=lambda each: crm_mon.parse_time(each.completed) or 0.0, default=None)
+def _find_last(host: Host, status: ClusterStatus, node: str, *results: str) -> FenceEvent | None:
+    """Return the last event from the noted fencing until now.
+
+    The history has only times of day to order it. What lies outside those two was timed by another clock, or is over.
+    """
+    since = (_read_fencing_time(host, node) or 0.0) - SLACK_S
+    until = host.wall_clock() + SLACK_S
+    events = (each for each in status.fencings if each.target == node and each.status in results)
+    timed = [(crm_mon.parse_time(each.completed) or 0.0, each) for each in events]
+    recent = [(at, each) for at, each in timed if since <= at <= until]
+    return max(recent, key=lambda pair: pair[0])[1] if recent else None
 
 
 def is_set_aside(host: Host, status: ClusterStatus, live: Cib | None, node: str) -> bool:
@@ -126,7 +142,7 @@ def is_set_aside(host: Host, status: ClusterStatus, live: Cib | None, node: str)
     from kvmha.cluster.state.update_record import find_updated_node
     from kvmha.tools.pacemaker.cib import is_true, ups_drain
 
-    last = _find_last(status, node, "success")
+    last = _find_last(host, status, node, "success")
     if live is None or (last is not None and not last.is_by_cluster) or find_updated_node(live) == node:
         return False
     attributes = next((each.attributes for each in live.nodes if each.name == node), {})
@@ -139,7 +155,13 @@ def run(environ: Mapping[str, str], host: Host) -> int:
     node = environ.get(NODE_VARIABLE, "")
     if environ.get(RC_VARIABLE) != "0" or node not in environ.get(POWER_ON_NODES, "").split():
         return 0
-    error, is_decided = _ensure_power_on(host, node)
+    is_loop = boot_loop.count_event(host, node, environ.get(DESCRIPTION_VARIABLE, "")).is_loop
+    if is_loop:
+        host.sleep(SETTLE_S)
+    error, is_decided = _ensure_power_on(host, node, is_loop=is_loop)
+    if error == IN_LOOP:
+        alert.tell(host, "boot-loop", node, with_remedy(*boot_loop.describe(node, boot_loop.read(host, node))))
+        return 0
     if error:
         _send_alert(host, node, error)
     if is_decided:
@@ -148,7 +170,7 @@ def run(environ: Mapping[str, str], host: Host) -> int:
     return 1 if error else 0
 
 
-def _ensure_power_on(host: Host, node: str) -> tuple[str, bool]:
+def _ensure_power_on(host: Host, node: str, *, is_loop: bool) -> tuple[str, bool]:
     """Have a fenced node switched on, here or by another coordinator.
 
     Return why it may still be off, and whether a coordinator has dealt with it.
@@ -161,7 +183,7 @@ def _ensure_power_on(host: Host, node: str) -> tuple[str, bool]:
             status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
             if status is None:
                 return "", False
-            reason = find_reason_against(_without_stale_join(host, status, node), node)
+            reason = find_reason_against(host, _without_stale_join(host, status, node), node)
             if reason in (IS_BACK, UNDER_WAY, NO_FENCING):
                 error = ""
                 continue
@@ -170,10 +192,10 @@ def _ensure_power_on(host: Host, node: str) -> tuple[str, bool]:
             coordinator = next((node_status.name for node_status in status.nodes if node_status.is_dc), "")
             if coordinator == own_name(host, (node_status.name for node_status in status.nodes)):
                 attempts += 1
-                return _switch_on(host, status, node) or "", True
+                return _switch_on(host, status, node, is_loop=is_loop) or "", True
             # The coordinator may have failed unnoticed, and this node may be the next one.
             error = "" if coordinator else "the cluster has no coordinator"
-            last = _find_last(status, node, "success", "failed")
+            last = _find_last(host, status, node, "success", "failed")
             failures += bool(coordinator and last is not None and last.action == "on")
         except (CommandError, UserError) as failure:
             error = str(failure)
@@ -182,7 +204,7 @@ def _ensure_power_on(host: Host, node: str) -> tuple[str, bool]:
     return error, False
 
 
-def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_dry_run: bool = False) -> str | None:
+def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_loop: bool, is_dry_run: bool = False) -> str | None:
     """Have the cluster switch a node on; return why it must not be, or None for a node that is to stay off.
 
     Raises CommandError, UserError.
@@ -196,15 +218,23 @@ def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_dry_run: bool
     if node not in fence_trials.nodes_powered_on_later(facts) or is_set_aside(host, status, facts.cib, node):
         return None
     error = power_on_error(device.agent for level in facts.fencing_of(node) for device in level)
+    if is_loop and not error and not boot_loop.is_needed(host):
+        return IN_LOOP
     if not error and not is_dry_run:
         # A node that is on already stays on.
         host.run(*stonith_admin.on_argv(node), timeout=stonith_admin.ON_LIMIT + 5.0)
+        if is_loop:
+            alert.tell(
+                host, "boot-loop", node, f"{node}: in a boot loop, but switched on: guests need its data or vote"
+            )
     return error
 
 
 def read_notes(host: Host) -> dict[str, float]:
-    """Return the noted nodes, and the seconds since their fencing."""
-    return {node: host.wall_clock() - _read_fencing_time(host, node) for node in host.list_names(NOTES_FOLDER)}
+    """Return the noted nodes, and the seconds since their fencing. A note without a time is overdue."""
+    times = {node: _read_fencing_time(host, node) for node in host.list_names(NOTES_FOLDER)}
+    # The clock may have been set back since.
+    return {node: 2 * OVERDUE_S if at is None else abs(host.wall_clock() - at) for node, at in times.items()}
 
 
 def power_on_noted_nodes(host: Host, *, is_dry_run: bool = False) -> dict[str, str]:
@@ -218,7 +248,7 @@ def power_on_noted_nodes(host: Host, *, is_dry_run: bool = False) -> dict[str, s
 
 def power_on_overdue_nodes(host: Host) -> dict[str, str]:
     """Do the same for the notes that the alert agent has left, if there is a coordinator. Raises CommandError."""
-    notes = {node: age_s for node, age_s in read_notes(host).items() if abs(age_s) >= OVERDUE_S}
+    notes = {node: age_s for node, age_s in read_notes(host).items() if age_s >= OVERDUE_S}
     status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S) if notes else None
     if status is None or not _has_coordinator(status):
         return {}
@@ -232,27 +262,24 @@ def _has_coordinator(status: ClusterStatus) -> bool:
 def _end_notes(host: Host, notes: Mapping[str, float], timeout: float, *, is_dry_run: bool) -> dict[str, str]:
     results = {}
     for node, age_s in notes.items():
-        if age_s > MAX_NOTE_AGE_S:
-            results[node] = "its fencing was more than a day ago"
-        else:
-            error = _power_on_noted(host, node, timeout, is_dry_run=is_dry_run)
-            if error == UNDER_WAY and age_s < STUCK_S:
-                continue
-            if error is not None:
-                results[node] = error
-            if error and not is_dry_run:
-                _send_alert(host, node, error)
+        error = _power_on_noted(host, node, timeout, is_dry_run=is_dry_run)
+        if error == IN_LOOP or (error == UNDER_WAY and age_s < STUCK_S):
+            continue
+        if error is not None:
+            results[node] = error
+        if error and not is_dry_run:
+            _send_alert(host, node, error)
         if not is_dry_run:
             host.remove(f"{NOTES_FOLDER}/{node}")
     return results
 
 
-def _read_fencing_time(host: Host, node: str) -> float:
-    """Return when a node was fenced, in seconds since the epoch; an overdue time if that cannot be read."""
+def _read_fencing_time(host: Host, node: str) -> float | None:
+    """Return when a node was fenced, in seconds since the epoch; None without a note that can be read."""
     try:
         return float(host.read(f"{NOTES_FOLDER}/{node}"))
     except (OSError, ValueError):
-        return host.wall_clock() - 2 * OVERDUE_S
+        return None
 
 
 def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) -> str | None:
@@ -263,13 +290,14 @@ def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) 
             status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
             if status is None or not _has_coordinator(status):
                 error = "the cluster did not start on this node"
-            elif status.node(node) is None:
+                continue
+            if status.node(node) is None:
                 return "no longer a node of the cluster"
+            reason = find_reason_against(host, _without_stale_join(host, status, node), node)
             # A cluster that was down as a whole has forgotten its fencings.
-            elif (reason := find_reason_against(_without_stale_join(host, status, node), node)) not in ("", NO_FENCING):
+            if reason not in ("", NO_FENCING):
                 return reason if reason == UNDER_WAY else None
-            else:
-                return _switch_on(host, status, node, is_dry_run=is_dry_run)
+            return _switch_on(host, status, node, is_loop=boot_loop.read(host, node).is_loop, is_dry_run=is_dry_run)
         except (CommandError, UserError) as failure:
             error = str(failure)
     return error

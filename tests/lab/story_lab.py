@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
+import threading
 from typing import ClassVar
 
+from kvmha.alert import boot_loop
+from kvmha.errors import UserError
+from kvmha.host import CommandError
 from kvmha.lab.lab import Lab, find_lab
 from kvmha.lab.plan import LINKS
 from kvmha.tools.pacemaker import crm_mon, crm_resource
@@ -83,6 +87,7 @@ class StoryLab(Lab):
             if links == set(LINKS):
                 story.note_cut(node)
         self.story = story
+        self._forget_fencings()
         return views
 
     def run(self, name, *argv, timeout, **how):
@@ -107,6 +112,19 @@ class StoryLab(Lab):
         """Run a command that is no part of the story."""
         return self.host.run(*super().enter_argv(name, *argv), timeout=timeout * PATIENCE)
 
+    def _forget_fencings(self, hit=""):
+        """Have the next fencing count as the first, as the faults of tests follow each other like a boot loop.
+
+        That is done aside: the next step of a test must not wait for it.
+        """
+
+        def forget(node):
+            with contextlib.suppress(CommandError, UserError, OSError):
+                self.observe(node, "rm", "-rf", boot_loop.FOLDER, timeout=30)
+
+        for node in set(self.story.nodes) - {hit}:
+            threading.Thread(target=forget, args=(node,), daemon=True).start()
+
     def power(self, name, state):
         self.is_used = True
         if state != "on":
@@ -116,6 +134,8 @@ class StoryLab(Lab):
         else:
             self._switched_off.add(name)
         super().power(name, state)
+        if state != "on":
+            self._forget_fencings(name)
 
     def cut(self, name, link=None):
         self.is_used = True
@@ -124,6 +144,7 @@ class StoryLab(Lab):
         if links == set(LINKS):
             self.story.note_cut(name)
         super().cut(name, link)
+        self._forget_fencings(name)
 
     def heal(self, name):
         self._cut.pop(name, None)

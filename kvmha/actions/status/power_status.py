@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 
+from kvmha.alert import boot_loop
 from kvmha.cluster.state.cluster_source import Source
 from kvmha.host import Host
 from kvmha.nodes import own_name
@@ -36,6 +37,7 @@ def gather_points(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
         *_judge_hold(root, status, now),
         *_judge_drains(root, status, now),
         *_judge_notes(host, source.document.records, status),
+        *_count_fencings(host, status),
     )
 
 
@@ -121,9 +123,21 @@ def _judge_notes(host: Host, live: Cib, status: ClusterStatus) -> Iterator[Prote
     from kvmha.alert import power_on
 
     for node, age_s in power_on.read_notes(host).items():
-        if node in away and not (
-            power_on.find_reason_against(status, node) or power_on.is_set_aside(host, status, live, node)
-        ):
+        is_due = node in away and power_on.find_reason_against(host, status, node) in ("", power_on.NO_FENCING)
+        if not is_due or power_on.is_set_aside(host, status, live, node):
+            continue
+        if (fencings := boot_loop.read(host, node)).is_loop:
+            yield _point(REDUCED, *boot_loop.describe(node, fencings))
+        else:
             when = f"this node does it in {format_duration(power_on.OVERDUE_S + 60 - age_s)} at the latest"
             text = f"{node}: fenced {format_duration(age_s)} ago, and not switched on yet; {when}"
             yield _point(REDUCED, text)
+
+
+def _count_fencings(host: Host, status: ClusterStatus) -> Iterator[ProtectionPoint]:
+    for node in status.nodes:
+        fencings = boot_loop.read(host, node.name)
+        count = len(fencings.list_recent(host.now()))
+        if count > 1 and (node.is_online or not fencings.is_loop):
+            text = f"{node.name}: fenced {count} times in the last hour; after one more it stays off"
+            yield _point(WELL, text)

@@ -7,7 +7,9 @@ It runs on every node during a drill. Each observation is a line of JSON, with t
 from __future__ import annotations
 
 import json
+import os
 
+from kvmha.alert import boot_loop
 from kvmha.host import CommandError, Host
 from kvmha.policy import disk_places
 from kvmha.policy.guest import GuestIdentity
@@ -162,6 +164,8 @@ def read_operations(host: Host) -> dict[str, str]:
 
 def print_observations(host: Host, interval_s: float = INTERVAL_S) -> None:
     """Print observations until nobody reads them any more."""
+    if boot_loop.DRILL_VARIABLE in os.environ:
+        boot_loop.note_drill(host)
     observer = NodeObserver(host)
     while True:
         began = host.now()

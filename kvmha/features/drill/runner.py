@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import kvmha
+from kvmha.alert import boot_loop
 from kvmha.cluster.downtime import drill_records, drill_store
 from kvmha.cluster.downtime.drill_records import (
     ABORTED,
@@ -48,6 +49,8 @@ SETTLE_S = 5.0
 
 INTERRUPTED = "interrupted"
 
+OBSERVER = ("env", f"{boot_loop.DRILL_VARIABLE}=1", "kvmha", "drill", "at-node", "watch")
+
 
 class DrillRunner:
     """Runs one drill."""
@@ -77,7 +80,7 @@ class DrillRunner:
         names = self.inputs.nodes
         with (
             self._interruption,
-            ObserverStreams(self.access, names, "kvmha", "drill", "at-node", "watch") as streams,
+            ObserverStreams(self.access, names, *OBSERVER) as streams,
             Clients(self.inputs.targets, interval_s=context.order.every_s) as context.clients,
             Writers(self.inputs.writes, context.id) as writers,
         ):

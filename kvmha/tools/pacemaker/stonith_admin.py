@@ -16,10 +16,13 @@ ON_LIMIT = 100
 LOST_NODE_TAG = "kvmha-lost-node"
 """In the name of the client that has requested a fencing in the controller's place."""
 
+DRBD_TAG = "kvmha-drbd"
+"""The same for DRBD's handler."""
+
 
 def reboot_argv(node: str, *, limit: int = REBOOT_LIMIT) -> tuple[str, ...]:
     """Return the command that has the cluster fence a node, and ends when that is done (stonith_admin(8))."""
-    return ("stonith_admin", "--reboot", node, "--timeout", str(limit), "--tag", "kvmha-drbd")
+    return ("stonith_admin", "--reboot", node, "--timeout", str(limit), "--tag", DRBD_TAG)
 
 
 def on_argv(node: str, *, limit: int = ON_LIMIT) -> tuple[str, ...]:

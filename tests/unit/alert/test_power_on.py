@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kvmha import alert
-from kvmha.alert import power_on, transient_standby
+from kvmha.alert import boot_loop, power_on, transient_standby
 from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
@@ -21,6 +21,7 @@ EVENT = {
 }  # fmt: skip
 ON = stonith_admin.on_argv("n3")
 REBOOT = ("reboot", "success", "2026-12-20 03:00:00Z")
+FENCED_AT = crm_mon.parse_time(REBOOT[2])
 
 
 def status(*events, n3="false", dc="n1"):
@@ -65,6 +66,7 @@ def host(monkeypatch):
     made.files["/proc/sys/kernel/hostname"] = b"n1\n"
     made.commands[crm_mon.ARGV] = status(REBOOT)
     made.commands[ON] = ""
+    made.wall_clock = lambda: FENCED_AT + 3 + made.clock - 1000
     made.told = []
     monkeypatch.setattr(alert, "send", lambda _host, what, **_more: made.told.append(what))
     return made
@@ -147,7 +149,6 @@ def test_it_is_not_switched_on_without_need(host, seen):
     ids=["still a member", "no history yet", "second request"],
 )
 def test_what_the_cluster_shows_just_after_a_fencing_leaves_no_node_off(host, first, seconds):
-    host.wall_clock = host.now
     host.write(f"{power_on.NOTES_FOLDER}/n3", str(host.wall_clock()))
     host.commands[crm_mon.ARGV] = first
     host.after(seconds, lambda: host.commands.update({crm_mon.ARGV: status(REBOOT)}))
@@ -158,7 +159,6 @@ def test_what_the_cluster_shows_just_after_a_fencing_leaves_no_node_off(host, fi
 
 
 def test_people_are_told_of_a_node_whose_second_fencing_never_ends(host):
-    host.wall_clock = host.now
     host.write(f"{power_on.NOTES_FOLDER}/n3", str(host.wall_clock()))
     host.commands[crm_mon.ARGV] = status(REBOOT, ("reboot", "pending", ""))
     for seconds, kinds in ((power_on.OVERDUE_S, []), (power_on.STUCK_S, ["power-on-failed"])):
@@ -279,11 +279,11 @@ def test_a_node_that_died_before_it_switched_another_on_does_so_after_its_boot(h
     assert (host.ran.count(ON), NOTE in host.files) == (1, False)
 
 
-@pytest.mark.parametrize(("text", "count"), [(b"", 1), (b"?", 1), (b"1.5", 0)], ids=["empty", "no-time", "long-ago"])
-def test_a_note_that_was_half_written_counts_and_an_old_one_does_not(host, text, count):
+@pytest.mark.parametrize("text", [b"", b"?", b"1.5", b"9999999999"], ids=["empty", "no-time", "long-ago", "to-come"])
+def test_a_note_counts_whatever_its_time(host, text):
     host.files[NOTE] = text
     power_on.power_on_noted_nodes(host)
-    assert (host.ran.count(ON), NOTE in host.files) == (count, False)
+    assert (host.ran.count(ON), NOTE in host.files) == (1, False)
 
 
 def test_people_are_told_of_one_that_does_not_come_on_after_the_boot(host):
@@ -357,3 +357,77 @@ def test_a_node_that_is_shown_as_joining_is_back_only_if_it_is_a_member(host, me
     assert (ON in host.ran) is is_switched_on
     commands = [each.sentence.rpartition(": ")[2] for each in host.told]
     assert commands == (["kvmha cluster start --without n3"] if is_switched_on else [])
+
+
+@pytest.mark.parametrize("action", ["on", "off"])
+@pytest.mark.parametrize("at", ["2026-12-20 03:02:00Z", "2027-01-03 03:00:00Z", "2036-12-20 03:00:00Z"])
+def test_an_earlier_event_by_a_clock_that_was_ahead_keeps_no_node_off(host, action, at):
+    host.commands[crm_mon.ARGV] = status(REBOOT, (action, "success", at))
+    assert power_on.run(EVENT, host) == 0
+    assert ON in host.ran
+
+
+@pytest.mark.parametrize("step_s", [-300, 300, -14 * 86_400, 14 * 86_400, -3650 * 86_400, 3650 * 86_400])
+def test_nor_does_a_clock_that_is_set_just_after_the_fencing(host, step_s):
+    host.write(NOTE, str(FENCED_AT))
+    earlier = (("off", "success", "2016-01-01 03:00:00Z"), ("on", "success", "2026-12-20 03:01:00Z"))
+    host.commands[crm_mon.ARGV] = status(REBOOT, *earlier)
+    host.wall_clock = lambda: FENCED_AT + step_s + host.clock - 1000
+    power_on.run(EVENT, host)
+    for _minute in range(6):
+        host.sleep(60)
+        power_on.power_on_overdue_nodes(host)
+    assert host.ran.count(ON) == 1
+
+
+BY_CLUSTER = "Operation reboot of n3 by n1 for pacemaker-controld.99@n1: OK (complete)"
+BY_REQUEST = "Operation reboot of n3 by n1 for (null).kvmha-lost-node.7@n1: OK (complete)"
+BY_HAND = "Operation reboot of n3 by n1 for stonith_admin.7@n1: OK (complete)"
+SWITCHED_ON = "Operation on of n3 by n1 for (null).kvmha-power-on.7@n1: OK (complete)"
+
+
+def fence_after(host, mocker, *events, pause_s=30, is_needed=False):
+    """Have the agent hear of these events, and act on the last one; tell whether it has switched the node on."""
+    mocker.patch.object(boot_loop, "is_needed", return_value=is_needed)
+    for description in events[:-1]:
+        boot_loop.count_event(host, "n3", description)
+        host.sleep(pause_s)
+    host.write(NOTE, str(FENCED_AT))
+    assert power_on.run({**EVENT, power_on.DESCRIPTION_VARIABLE: events[-1]}, host) == 0
+    return ON in host.ran
+
+
+TWICE = (BY_CLUSTER, SWITCHED_ON, BY_REQUEST, SWITCHED_ON)
+
+
+def test_the_third_fencing_in_an_hour_leaves_the_node_off_until_guests_need_it(host, mocker):
+    assert not fence_after(host, mocker, *TWICE, BY_CLUSTER)
+    host.sleep(86_400)
+    assert (power_on.power_on_overdue_nodes(host), ON in host.ran) == ({}, False)
+    assert [told.kind for told in host.told] == ["boot-loop"]
+    boot_loop.is_needed.return_value = True
+    assert (power_on.power_on_overdue_nodes(host), ON in host.ran) == ({"n3": ""}, True)
+
+
+def test_a_node_in_a_boot_loop_that_guests_need_is_switched_on(host, mocker):
+    assert fence_after(host, mocker, *TWICE, BY_CLUSTER, is_needed=True)
+
+
+@pytest.mark.parametrize(
+    ("events", "pause_s"),
+    [
+        pytest.param((*TWICE, BY_CLUSTER), 900, id="in more than an hour"),
+        pytest.param((*TWICE, BY_HAND), 30, id="by hand"),
+        pytest.param((BY_CLUSTER, BY_REQUEST, SWITCHED_ON, BY_CLUSTER, BY_REQUEST), 1, id="two requests each"),
+    ],
+)
+def test_what_is_no_boot_loop(host, mocker, events, pause_s):
+    assert fence_after(host, mocker, *events, pause_s=pause_s)
+
+
+@pytest.mark.parametrize("is_alive", [True, False])
+def test_fencings_are_not_counted_while_a_drill_lasts(host, mocker, is_alive):
+    boot_loop.note_drill(host)
+    if is_alive:
+        host.processes[int(host.read(boot_loop.DRILL_FILE))] = ("kvmha", "drill", "at-node", "watch")
+    assert fence_after(host, mocker, *TWICE, BY_CLUSTER) is is_alive
