@@ -67,8 +67,14 @@ def send(
     _log(host, alert, min(PROGRAM_TIMEOUT_S, seconds))
     delivered: list[str] = []
     failed = [] if failures is None else failures
-    for path in find_programs(host):
-        remaining = deadline - host.now()
+    programs = find_programs(host)
+    configured = alert_conf.read_channels(host)
+    groups = [("", configured)]
+    if recipient.strip():
+        groups.append((recipient, channels.with_recipient(configured, recipient)))
+    has_channels = not all(group.is_empty for _key, group in groups)
+    for path in programs:
+        remaining = channels.share_time(deadline - host.now(), is_last=path == programs[-1] and not has_channels)
         if remaining <= 0:
             failed.append(f"{path}: not started: no time left")
             continue
@@ -77,14 +83,9 @@ def send(
             delivered.append(path)
         except (CommandError, OSError) as error:
             failed.append(str(error))
-    configured = alert_conf.read_channels(host)
-    groups = [("", configured)]
-    if recipient.strip():
-        groups.append((recipient, channels.with_recipient(configured, recipient)))
     for key, group in groups:
-        reached, reasons = channels.send(
-            host, alert, group, seconds=max(deadline - host.now(), 0.0), recipient=key, event=event
-        )
+        remaining = channels.share_time(deadline - host.now(), is_last=key == groups[-1][0])
+        reached, reasons = channels.send(host, alert, group, seconds=remaining, recipient=key, event=event)
         delivered += reached
         failed += reasons
     for reason in failed:

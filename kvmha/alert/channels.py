@@ -214,8 +214,8 @@ def deliver(
     tasks: list[tuple[Callable[[Host, Alert, str, int, float], None], str]]
     tasks = [(_send_mail, address) for address in channels.mail]
     tasks += [(_send_webhook, url) for url in channels.webhooks]
-    for (deliver_one, destination), name in zip(tasks, name_channels(channels)):
-        remaining = deadline - host.now()
+    for number, ((deliver_one, destination), name) in enumerate(zip(tasks, name_channels(channels)), 1):
+        remaining = share_time(deadline - host.now(), is_last=number == len(tasks))
         if remaining <= 0:
             failed.append(f"{name}: not sent: no time left")
             continue
@@ -225,6 +225,11 @@ def deliver(
         except (CommandError, OSError, ValueError) as error:
             failed.append(f"{name}: {error}")
     return tuple(delivered), tuple(failed)
+
+
+def share_time(remaining_s: float, *, is_last: bool) -> float:
+    """Return the seconds for one recipient: one that hangs must leave some to those after it."""
+    return max(remaining_s if is_last else remaining_s / 2, 0.0)
 
 
 def name_channels(channels: Channels) -> tuple[str, ...]:

@@ -67,10 +67,10 @@ def send_summary(host: Host, *, seconds: float = TIMEOUT_S) -> tuple[tuple[str, 
     deadline = host.now() + seconds
     delivered: list[str] = []
     failed: list[str] = []
-    for path, recipient, group, counts in _find_summaries(host):
-        reached, reasons = channels.deliver(
-            host, make_summary(counts), group, 0, seconds=max(deadline - host.now(), 0.0)
-        )
+    summaries = list(_find_summaries(host))
+    for number, (path, recipient, group, counts) in enumerate(summaries, 1):
+        remaining = channels.share_time(deadline - host.now(), is_last=number == len(summaries))
+        reached, reasons = channels.deliver(host, make_summary(counts), group, 0, seconds=remaining)
         delivered += reached
         failed += reasons
         if reached:

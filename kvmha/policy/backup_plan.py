@@ -289,14 +289,18 @@ def node_obstacle(snapshot: ClusterSnapshot, name: str) -> str:
 
 
 def choose_due(snapshot: ClusterSnapshot, node: str, *, now: float, utc_offset_s: int = 0) -> tuple[str, ...]:
-    """Return the guests that a node backs up now: first those without a backup, then the oldest, ties by name."""
+    """Return the guests that a node backs up now: first those without a backup, then the oldest, ties by name.
+
+    Those whose last try has failed come last: one that fails slowly would use up each window.
+    """
     states = judge_backups(snapshot, now=now, utc_offset_s=utc_offset_s)
     due = [
         state
         for state in states
         if state.node == node and state.running_since is None and state.next_at is not None and state.next_at <= now
     ]
-    return tuple(state.guest for state in sorted(due, key=lambda each: (-(each.age_s or float("inf")), each.guest)))
+    due.sort(key=lambda each: (bool(each.failure), -(each.age_s or float("inf")), each.guest))
+    return tuple(state.guest for state in due)
 
 
 def is_alert_due(record: BackupRecord, limit_s: float, *, now: float) -> bool:

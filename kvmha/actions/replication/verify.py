@@ -40,6 +40,9 @@ QUERY_TIMEOUT_S = 60.0
 START_TIMEOUT_S = 20.0
 """Seconds for DRBD to start."""
 
+STALL_S = 1800.0
+"""Seconds without progress after which nobody waits for DRBD's own verification any more."""
+
 QUIET_TIMEOUT_S = 3600.0
 """Seconds for the migrations to end that a result would disturb."""
 
@@ -189,6 +192,7 @@ def _compare_pages(
 
 def _wait_for_result(host: Host, comparison: Comparison, on_progress: OnProgress) -> Comparison:
     samples: tuple[ResyncSample, ...] = ()
+    least = ResyncSample(at=host.now(), remaining_kib=math.inf)
     for _ in host.poll(math.inf, resync.POLL_S):
         replica = drbd.replica(host, comparison.resource, statistics=True, timeout=QUERY_TIMEOUT_S)
         if replica is None:
@@ -198,6 +202,9 @@ def _wait_for_result(host: Host, comparison: Comparison, on_progress: OnProgress
         if not is_running(replica):
             return comparison.replace(differs_kib=out_of_sync_kib(replica))
         sample = ResyncSample(at=host.now(), remaining_kib=resync.remaining_kib(host, replica))
+        least = sample if sample.remaining_kib < least.remaining_kib else least
+        if sample.at - least.at > STALL_S:
+            return comparison.replace(trouble=f"DRBD has compared nothing for {format_duration(STALL_S)}")
         samples = resync_progress.keep_recent(samples, sample)
         progress = resync_progress.measure_resync(samples, total_kib=comparison.size_kib)
         on_progress(comparison.resource, "comparing", progress)

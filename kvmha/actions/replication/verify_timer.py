@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import contextlib
+from collections.abc import Callable, Iterator
 
 from kvmha import alert
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import mend, verify
 from kvmha.errors import UserError
-from kvmha.host import Host
+from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import replica_comparison
 from kvmha.remedy import about, advise, with_remedy
@@ -24,22 +25,30 @@ AFTER_BOOT_S = 6 * 3600.0
 
 def run_due(host: Host, say: Callable[[str], None]) -> list[str]:
     """Compare those of this node's resources that are due, and return the errors. Raises UserError, CommandError."""
-    errors = []
-    for name in _list_due(host):
-        with record_task(host, "drbd verify", details=name, is_background=True) as operation:
-            result = verify.compare(host, name, lambda *_progress: None)
-            operation.end(int(bool(result.trouble or result.found.is_harmful)))
-        say(verify.describe_result(result))
-        if result.trouble:
-            errors.append(verify.describe_result(result))
-        elif result.found.is_harmful:
-            alert.tell(host, ALERT, name, verify.describe_result(result))
-    for name, guest in _list_mendable(host):
+    errors: list[str] = []
+
+    @contextlib.contextmanager
+    def going_on() -> Iterator[None]:
         try:
-            mend.mend(host, name, say=say, confirm=_refuse, is_background=True)
+            yield
         except HeldError as error:
             say(str(error))
-        else:
+        except (CommandError, UserError) as error:
+            errors.append(str(error))
+
+    for name in _list_due(host):
+        with going_on():
+            with record_task(host, "drbd verify", details=name, is_background=True) as operation:
+                result = verify.compare(host, name, lambda *_progress: None)
+                operation.end(int(bool(result.trouble or result.found.is_harmful)))
+            say(verify.describe_result(result))
+            if result.trouble:
+                errors.append(verify.describe_result(result))
+            elif result.found.is_harmful:
+                alert.tell(host, ALERT, name, verify.describe_result(result))
+    for name, guest in _list_mendable(host):
+        with going_on():
+            mend.mend(host, name, say=say, confirm=_refuse, is_background=True)
             text = about(name, f"the missing data are being copied from the replica on which {guest} runs")
             alert.tell(host, ALERT, name, with_remedy(text, "see " + advise(f"kvmha drbd sync {name}")))
     return errors
@@ -65,10 +74,10 @@ def _list_due(host: Host) -> list[str]:
     disks = pool_disks.read(live)
     last = comparisons.read(live)
     unproven = [name for name in names if replica_comparison.is_unproven(disks.get(name), last.get(name))]
-    if unproven or host.now() < AFTER_BOOT_S:
-        # The guests of the large ones wait for it to migrate.
-        return sorted(unproven, key=lambda name: not replica_comparison.is_suspect(disks[name], None))
-    return [name for name in names if replica_comparison.is_due(last.get(name), host.wall_clock())]
+    # The guests of the large ones wait for it to migrate.
+    unproven.sort(key=lambda name: not replica_comparison.is_suspect(disks[name], None))
+    others = [] if host.now() < AFTER_BOOT_S else [name for name in names if name not in unproven]
+    return unproven + [name for name in others if replica_comparison.is_due(last.get(name), host.wall_clock())]
 
 
 def _list_mendable(host: Host) -> list[tuple[str, str]]:

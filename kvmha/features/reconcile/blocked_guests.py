@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.reconcile.turns import repair_each
 from kvmha.ocf import state_file
 from kvmha.policy import guest_state
 from kvmha.storage import full_storage
@@ -19,17 +20,19 @@ STORAGE_LIMIT_S = 6.0
 
 
 def resume_blocked_guests(context: MigrationContext, say: Callable[[str], None]) -> bool:
-    """Resume those of this node that may have room; tell whether none is paused so. Raises CommandError."""
+    """Resume those of this node that may have room; tell whether none is paused so. Raises UserError."""
     pids = {guest: pid for guest in context.guests_on(context.here) if (pid := _find_paused_process(guest))}
-    for guest, pid in pids.items():
-        if not consent.may_act(context.document, context.status, guest.name):
-            continue
+
+    def resume(guest: GuestResource) -> None:
+        pid = pids[guest]
         status = context.status.resource(guest.name)
         has_stayed = state_file.read(context.host, guest_state.STAYED_FILE, guest.name).get("pid") == str(pid)
         if has_stayed and status is not None and status.is_blocked and _may_go_on(guest, context.here):
             # QEMU repeats the request, and pauses again if that fails.
             guest.libvirt(context.here).resume_after_io_error(guest.identity)
             say(f"{guest.name}: resumed after an I/O error")
+
+    repair_each((guest for guest in pids if consent.may_act(context.document, context.status, guest.name)), resume)
     # One that has its monitor now may be blocked at any time, which starts no run.
     return not pids
 

@@ -19,7 +19,7 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.migrate import run_migration
 from kvmha.features.migration.supervision import Reporter
 from kvmha.features.reconcile.ports import put_ports_back
-from kvmha.host import Host
+from kvmha.host import CommandError, Host
 from kvmha.ocf import state_file
 from kvmha.policy import cut_networks
 from kvmha.policy.claims import MIGRATE
@@ -164,7 +164,7 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
             break
         try:
             _migrate(host, guest.id, targets, cut[context.here], say)
-        except UserError as error:
+        except (UserError, CommandError) as error:
             _postpone(host, guest.id, REFUSED_S)
             say(f"{guest.id}: stays without its network: {without_subject(guest.id, error)}")
         else:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from kvmha.actions.pools import absent_nodes
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.blocked_guests import has_copy_on
+from kvmha.features.reconcile.turns import repair_each
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.pacemaker import consent, probes
 from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
@@ -21,18 +22,19 @@ from kvmha.tools.qemu import qemu_process
 
 
 def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]) -> bool:
-    """Clear the failure of those on this node; tell whether no guest is paused for a migration. Raises CommandError."""
+    """Clear the failure of those on this node; tell whether no guest is paused for a migration. Raises UserError."""
     paused = [guest for guest in context.guests_on(context.here) if is_paused_for_migration(guest)]
     online = [node.name for node in context.status.nodes if node.is_online]
-    for guest in paused:
-        if not consent.may_act(context.document, context.status, guest.name):
-            continue
+
+    def unblock(guest: GuestResource) -> None:
         others = set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status)
         if guest.blocked_on and not has_copy_on(guest, others) and is_quiet(context.host):
             say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")
             probes.refresh_after_migration(
                 context.host, guest.name, online, runs_on=context.here, timeout=CLEANUP_TIMEOUT_S
             )
+
+    repair_each((guest for guest in paused if consent.may_act(context.document, context.status, guest.name)), unblock)
     # The failure of a migration that is still under way starts no run.
     return not paused
 

@@ -42,6 +42,9 @@ FUSE_PROGRAM = "fusermount"
 DATA_LIMIT = 7 * 86_400.0
 """Seconds for what moves data: a first backup or copy of terabytes takes days."""
 
+STALL_LIMIT = 3600.0
+"""Seconds for which a backup may report the same progress, as on a disk that hangs. Other guests' backups wait."""
+
 PRUNE_LIMIT = 24 * 3600.0
 
 LOCK_LIMIT = 15.0
@@ -272,10 +275,21 @@ class Restic(ResticRunner):
         summary: dict[str, Any] = {}
 
         def run() -> None:
-            for line in self._lines(*words, prefix=prefix, given=given, timeout=DATA_LIMIT, watch=watch):
-                message = parse_message(line)
-                if message.get("message_type") == "summary":
-                    summary.update(message)
+            done = None
+            done_at = self._host.now()
+            lines = self._lines(*words, prefix=prefix, given=given, timeout=DATA_LIMIT, watch=watch)
+            with contextlib.closing(lines):
+                for message in map(parse_message, lines):
+                    progress = (message.get("bytes_done"), message.get("files_done"))
+                    if message.get("message_type") == "summary":
+                        summary.update(message)
+                    elif message.get("message_type") != "status":
+                        continue
+                    elif progress != done:
+                        done = progress
+                        done_at = self._host.now()
+                    elif self._host.now() - done_at > STALL_LIMIT:
+                        raise CommandTimeout((PROGRAM,), f"has read nothing for {STALL_LIMIT:g} s")
 
         self._without_dead_locks(run)
         if not summary.get("snapshot_id"):

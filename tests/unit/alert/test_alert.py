@@ -123,13 +123,14 @@ def test_one_that_fails_or_hangs_does_not_keep_it_from_the_others(host, logged):
     assert "no such user" in logged[0][1]
 
 
-def test_it_ends_in_its_time(host, logged):
+def test_it_ends_in_its_time_and_programs_that_hang_leave_some_to_the_next(host, logged):
     for name in "12345":
         host.program(name, CommandTimeout)
+    host.program("6")
     begin = host.now()
-    assert alert.send(host, SPLIT, seconds=20) == ()
+    assert alert.send(host, SPLIT, seconds=20) == ("/etc/kvmha/alert.d/6",)
     assert host.now() - begin <= 21
-    assert logged[-1][1].endswith("no time left")
+    assert len(logged) == 5
 
 
 def test_a_real_program_is_started_with_it(tmp_path, monkeypatch, logged):

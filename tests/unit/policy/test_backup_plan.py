@@ -76,6 +76,11 @@ def test_each_guest_is_backed_up_by_the_node_on_which_it_runs():
     assert backup_plan.choose_due(nothing, "n3", now=NOW) == ()
 
 
+def test_one_that_has_failed_comes_last():
+    snapshot = cluster(web1=made(40 * HOUR, failed_at=NOW - 20 * HOUR, failure="no answer"), db=made(30 * HOUR))
+    assert backup_plan.choose_due(snapshot, "n1", now=NOW) == ("db", "web1")
+
+
 def test_the_oldest_comes_first():
     snapshot = cluster(web1=made(40 * HOUR), db=made(30 * HOUR))
     assert backup_plan.choose_due(snapshot, "n1", now=NOW) == ("web1", "db")

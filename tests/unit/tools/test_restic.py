@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
 
+from kvmha.host import CommandTimeout
 from kvmha.tools import restic
 from kvmha.tools.restic import RepositoryLockedError, RepositoryMissingError, ResticError
+from tests.fakes import FakeHost
 
 LOCKED = (
     "unable to create lock in backend: repository is already locked exclusively by PID 713 on n1 by root (UID 0, GID 0)"
@@ -94,3 +98,18 @@ def test_what_was_removed_is_looked_for_afterwards():
     assert refused.value.left == ("e86c4ca5",)
     with pytest.raises(ResticError, match=r"unused data were not removed .*403 Forbidden"):
         repository.prune()
+
+
+@pytest.mark.parametrize(("step", "outcome"), [(1, contextlib.nullcontext()), (0, pytest.raises(CommandTimeout))])
+def test_a_backup_may_be_slow_but_not_stand_still(mocker, step, outcome):
+    host = FakeHost()
+
+    def print_lines(*_words, **_how):
+        for minute in range(180):
+            host.sleep(60)
+            yield f'{{"message_type":"status","seconds_elapsed":{minute},"bytes_done":{1 + step * minute}}}'
+        yield '{"message_type":"summary","snapshot_id":"e86c4ca5582a35e3f","data_added":1}'
+
+    mocker.patch.object(restic.Restic, "_lines", print_lines)
+    with outcome:
+        assert restic.Restic(host, "/backup", "/password").back_up("/", host="web1", at=0, tags=()).id == "e86c4ca5"

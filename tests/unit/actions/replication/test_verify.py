@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from kvmha.actions.replication import resync, verify, verify_timer
+from kvmha.errors import UserError
 from tests.unit.actions.replication.drbd_node import (
     VERIFY,
     run,
@@ -81,3 +83,31 @@ def test_a_dry_run_compares_measures_and_writes_nothing(host, capsys, tmp_path, 
     assert run(host, *words) == code
     assert ("cannot be compared" if code else "would compare 100.0 MiB") in capsys.readouterr().out
     assert host.files == before
+
+
+def test_a_verification_that_stands_still_is_given_up(host, capsys, mocker):
+    mocker.patch.object(resync, "POLL_S", 100.0)
+    host.commands[VERIFY] = lambda: host.__dict__.update(replication="VerifyS") or ""
+    host.after(3 * verify.STALL_S, lambda: host.__dict__.update(replication="Established"))
+    assert run(host, "verify", "r1") == 1
+    assert "DRBD has compared nothing for 30 min" in capsys.readouterr().out
+
+
+def test_the_timer_goes_on_after_a_disk_that_fails_each_time(host, mocker):
+    mocker.patch.object(verify_timer, "_list_due", return_value=["r9", "r1"])
+    mocker.patch.object(verify_timer, "_list_mendable", return_value=[("r9", "db1"), ("r1", "web1")])
+    mocker.patch.object(verify_timer.alert, "tell")
+    mend = mocker.patch.object(verify_timer.mend, "mend", side_effect=[UserError("r9: cannot be mended"), None])
+    host.commands[VERIFY] = ""
+    errors = verify_timer.run_due(host, mocker.Mock())
+    assert (["r9" in error for error in errors], VERIFY in host.ran, mend.call_count) == ([True, True], True, 2)
+
+
+def test_a_disk_that_is_never_proven_keeps_no_other_from_its_comparison(host, mocker):
+    host.clock += verify_timer.AFTER_BOOT_S
+    mocker.patch.object(verify_timer, "_list_own", return_value=["r1", "r9"])
+    mocker.patch.object(verify_timer.cib, "query_document")
+    mocker.patch.object(verify_timer.comparisons, "read", return_value={})
+    unproven = mocker.Mock(is_made_whole=False, nodes=("n1", "n2"), size=1)
+    mocker.patch.object(verify_timer.pool_disks, "read", return_value={"r9": unproven})
+    assert verify_timer._list_due(host) == ["r9", "r1"]
