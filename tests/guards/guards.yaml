@@ -478,6 +478,36 @@ copy-disks-checksum:
 
 # ---------------------------------------------------------------------------------------------------------- DRBD
 
+stalled-resync-gives-way:
+  harm: one resync that stands still takes the failover from all guests
+  file: features/reconcile/resync_order.py
+  text: 'each not in stalled and '
+  tests:
+    - unit/features/reconcile/test_stalled_resyncs.py::test_the_next_one_passes_with_one_alert_and_the_head_is_tried_again
+
+stalled-resync-keeps-needed-connection:
+  harm: a guest loses the connection to its only data, or all orders to DRBD hang
+  file: features/reconcile/stalled_resyncs.py
+  text: ' and may_disconnect(replica)'
+  tests:
+    - unit/features/reconcile/test_stalled_resyncs.py::test_it_keeps_its_connection_below_a_guest_on_a_hanging_disk_and_in_maintenance
+
+stalled-resync-connected-again:
+  harm: a replica stays StandAlone after a run of the watch has failed
+  file: features/reconcile/stalled_resyncs.py
+  text: 'if STANDALONE in connections:'
+  instead: 'if False:'
+  tests:
+    - unit/features/reconcile/test_stalled_resyncs.py::test_the_next_run_connects_what_was_left_disconnected
+
+stalled-verification-ends:
+  harm: one verification that stands still keeps all other disks from theirs
+  file: actions/replication/verify.py
+  text: 'if sample.at - least.at > STALL_S:'
+  instead: 'if False:'
+  tests:
+    - unit/actions/replication/test_verify.py::test_a_verification_that_stands_still_is_given_up
+
 promote-peer-may-be-newer:
   harm: a replica that came up alone is promoted, and its peer's newer data are lost
   file: policy/promotion.py
@@ -1760,6 +1790,14 @@ rbd-open-image:
 
 # ------------------------------------------------------------------------------------------ backups and restores
 
+stalled-backup-ends:
+  harm: one guest's hanging disk keeps all others from their backups for a week
+  file: tools/restic/repository.py
+  text: 'elif self._host.now() - done_at > STALL_LIMIT:'
+  instead: 'elif False:'
+  tests:
+    - unit/tools/test_restic.py::test_a_backup_may_be_slow_but_not_stand_still
+
 restore-onto-dm-crypt:
   harm: a disk that libvirt encrypted is restored into a pool that stores it unencrypted
   file: features/restore/guest_restore.py
@@ -2271,6 +2309,29 @@ earlier-point-left-out-disk:
     - sim/test_refusals_of_sites.py::test_no_guest_is_stopped_to_go_back_with_a_disk_that_its_backup_would_lack[left-out]
 
 # --------------------------------------------------------------------------------------------------------- power
+
+boot-loop-stays-off:
+  harm: a host that dies after each boot freezes the other's guests without end
+  file: alert/boot_loop.py
+  text: 'len(self.times) >= LIMIT'
+  instead: 'False'
+  tests:
+    - unit/alert/test_power_on.py::test_the_third_fencing_in_an_hour_leaves_the_node_off_until_guests_need_it
+
+boot-loop-needed-host:
+  harm: the only host with current data stays off while guests wait for it
+  file: alert/power_on.py
+  text: ' and not boot_loop.is_needed(host)'
+  tests:
+    - unit/alert/test_power_on.py::test_a_node_in_a_boot_loop_that_guests_need_is_switched_on
+
+fencing-by-another-clock:
+  harm: an old event that a wrong clock has timed keeps a fenced host off
+  file: alert/power_on.py
+  text: ' if since <= at <= until]'
+  instead: ']'
+  tests:
+    - unit/alert/test_power_on.py::test_an_earlier_event_by_a_clock_that_was_ahead_keeps_no_node_off
 
 shutdown-hold-needs-quorum:
   harm: a node without quorum writes its hold, and undoes the changes of the others
