@@ -1,7 +1,11 @@
 """Make the configuration of the nodes that go on the newest one.
 
 When a node joins, Pacemaker takes the configuration with the highest version. ``admin_epoch`` counts before all
-changes. It becomes the minutes since 1970: of two parts that have never met, the later one wins.
+changes. Of two parts that have not met since they parted, this one wins:
+
+1. A node that runs alone when the other boots, which has it raise the version above its own (``give_way``).
+2. The part that has accepted a loss, which begins a new era.
+3. Where nothing else tells them apart, the later one by its clock: an era counts the minutes since 1970.
 
 A change of the root's attributes alone does not abort a transition, and reaches the disk with the next change or
 join (te_update_diff_v2 and cib_process_command in Pacemaker 2.1.5).
@@ -17,13 +21,24 @@ import re
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.host import Host
+from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 TIMEOUT_S = 30.0
 
+ASK_TIMEOUT_S = 10.0
+"""For a question to another node, which holds up the start of Pacemaker."""
+
+ERA = 100_000_000
+LAST_ERA = 20
+"""Pacemaker reads the version as a signed number of 32 bits."""
+
 RAISED = "/run/kvmha/version-raised"
 """Exists once this node has raised the version, until the watch sees it with another node."""
+
+ACCEPTED = "/run/kvmha/era-begun"
+"""The same for an accepted loss, which begins one era for all disks."""
 
 
 def is_alone(status: ClusterStatus) -> bool:
@@ -44,17 +59,52 @@ def may_win(status: ClusterStatus) -> bool:
     return any(name.startswith(prefixes) for node in status.nodes if node.is_online for name in node.attributes)
 
 
-def raise_version(host: Host) -> None:
+def choose_version(version: int, now: float, *, accepts_loss: bool) -> int:
+    """Return the version after this one. No clock reaches the next era, nor do a million fencings after it."""
+    era = min(version // ERA + accepts_loss, LAST_ERA)
+    return max(version + 1, era * ERA + int(min(max(now / 60, 0), ERA - 1_000_000)))
+
+
+def raise_version(host: Host, *, accepts_loss: bool = False) -> None:
     """Raise the version. Raises CommandError."""
-    root = host.run("cibadmin", "--query", "--no-children", timeout=TIMEOUT_S).out
-    match = re.search(r'\sadmin_epoch="(\d+)"', root)
-    version = max(int(match[1]) + 1 if match else 0, int(host.wall_clock() / 60))
-    host.run("cibadmin", "--modify", "--xml-text", f'<cib admin_epoch="{version}"/>', timeout=TIMEOUT_S)
+    _write_version(host, choose_version(_query_version(host), host.wall_clock(), accepts_loss=accepts_loss))
     with contextlib.suppress(OSError):
         host.write(RAISED, "")
+        if accepts_loss:
+            host.write(ACCEPTED, "")
 
 
-def raise_once(host: Host) -> None:
+def raise_once(host: Host, *, accepts_loss: bool = False) -> None:
     """Raise the version of a node that is alone, unless it has done so. Raises CommandError."""
-    if not host.exists(RAISED):
-        raise_version(host)
+    if not host.exists(ACCEPTED if accepts_loss else RAISED):
+        raise_version(host, accepts_loss=accepts_loss)
+
+
+def forget_raise(host: Host) -> None:
+    """Note that this node is with another. Raises OSError."""
+    host.remove(ACCEPTED)
+    host.remove(RAISED)
+
+
+def give_way(other: Host, version: int) -> bool:
+    """Raise the version of another node above this one, if that node has gone on alone; tell whether that was needed.
+
+    Raises CommandError.
+    """
+    if other.run("test", "-e", RAISED, timeout=ASK_TIMEOUT_S, ok=(0, 1)).rc:
+        return False
+    status = crm_mon.query(other, timeout=ASK_TIMEOUT_S)
+    if status is None or not status.has_majority or not is_alone(status) or _query_version(other) > version:
+        return False
+    _write_version(other, version + 1)
+    return True
+
+
+def _query_version(host: Host) -> int:
+    root = host.run("cibadmin", "--query", "--no-children", timeout=TIMEOUT_S).out
+    match = re.search(r'\sadmin_epoch="(\d+)"', root)
+    return int(match[1]) if match else 0
+
+
+def _write_version(host: Host, version: int) -> None:
+    host.run("cibadmin", "--modify", "--xml-text", f'<cib admin_epoch="{version}"/>', timeout=TIMEOUT_S)

@@ -124,7 +124,7 @@ def _accept_loss(host: Host, check: PromotionCheck, report: Callable[[str], None
     local = check.local
     absent_peers = check.absent_peers
     if check.is_alone:
-        configuration_version.raise_once(host)
+        configuration_version.raise_once(host, accepts_loss=True)
     life = state_file.read(host, replica_state.STATE_FILE, local.resource).get("life", "")
     peer_data_store.accept_loss(host, local.resource, absent_peers, life=life, now=host.wall_clock())
     for name in absent_peers:

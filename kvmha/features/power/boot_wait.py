@@ -2,6 +2,8 @@
 
 Pacemaker fences every node that it has not seen, as soon as it has quorum: also one that is still booting. This only
 delays its start. Whatever ends the wait, Pacemaker then decides as it always does.
+
+A node that last ran without the others also lets the configuration of one win that has gone on alone since.
 """
 
 from __future__ import annotations
@@ -11,15 +13,21 @@ import math
 import threading
 from collections.abc import Callable
 
+from kvmha.alert import configuration_version
 from kvmha.cluster.state.cluster_source import BOOT_WAIT_FILE, QUERY_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.features.power.missing_nodes import ClusterNodes
-from kvmha.host import Host
+from kvmha.host import CommandError, Host
+from kvmha.nodes import own_name
+from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.members import read_node_names
 from kvmha.policy import cold_start
 from kvmha.policy.fencing_proof import ON
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_cpgtool
+from kvmha.tools.pacemaker import cluster_report
+from kvmha.tools.pacemaker.cib_names import CIB_FILE
 from kvmha.tools.systemd import systemctl
 
 END_FILE = f"{BOOT_WAIT_FILE}.end"
@@ -33,8 +41,26 @@ RETRY_S = 15.0
 
 def wait_at_boot(host: Host, report: Callable[[str], None]) -> None:
     """Return when Pacemaker is to start. Raises UserError, CommandError."""
-    if not follows_shutdown(host):
+    if follows_shutdown(host):
+        _wait_after_shutdown(host, report)
+    _give_way(host, report)
+
+
+def _give_way(host: Host, report: Callable[[str], None]) -> None:
+    try:
+        version = cluster_report.cib_version(host.read(CIB_FILE))[0]
+    except OSError:
         return
+    names = read_node_names(host)
+    access = NodeAccess(host, own_name(host, names))
+    for node in names:
+        # One that does not answer is off, or the versions decide as they are.
+        with contextlib.suppress(CommandError):
+            if node != access.here and configuration_version.give_way(access.host_of(node), version):
+                report(f"{node}: has gone on alone, so its configuration replaces that of {access.here}")
+
+
+def _wait_after_shutdown(host: Host, report: Callable[[str], None]) -> None:
     nodes = ClusterNodes(host)
     unseen = set(nodes.names) - {nodes.here}
     for node in sorted(unseen - nodes.find_in_standby_or_maintenance()):

@@ -49,7 +49,10 @@ def follow_configuration(context: MigrationContext, say: Callable[[str], None]) 
         if not is_alone and not host.exists(JOINED):
             _keep_if_lost(context, live, say)
             host.write(JOINED, "")
-        host.remove(JOINED if is_alone else configuration_version.RAISED)
+        if is_alone:
+            host.remove(JOINED)
+        else:
+            configuration_version.forget_raise(host)
         if away:
             _follow_own(host, live)
         else:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.alert.configuration_version import may_win
+from kvmha.alert.configuration_version import ERA, choose_version, may_win
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus, ResourceStatus
 
 
@@ -24,3 +24,23 @@ def test_a_lone_node_wins_only_with_a_current_replica(agent, online, attribute, 
     nodes = tuple(node.replace(name=f"n{number}", is_online=number <= online) for number in (1, 2, 3))
     resource = ResourceStatus(name="device:0", agent=agent, nodes=("n1",), role="Started", is_failed=False)
     assert may_win(ClusterStatus(is_quorate=True, nodes=nodes, resources=(resource,))) == wins
+
+
+NOW = 1_800_000_000
+CLOCKS = (-1, 0, NOW - 300, NOW, NOW + 300, NOW + 14 * 86_400, 2 * NOW, 1e12)
+
+
+@pytest.mark.parametrize("shared", [0, NOW // 60, 3 * ERA + NOW // 60])
+def test_an_accepted_loss_wins_over_any_fencings_at_any_clock(shared):
+    other = shared
+    for now in CLOCKS * 100:
+        other = choose_version(other, now, accepts_loss=False)
+    assert min(choose_version(shared, now, accepts_loss=True) for now in CLOCKS) > other
+
+
+def test_the_version_always_rises_and_fits_32_bits():
+    versions = [0]
+    for now in CLOCKS * 10:
+        versions.append(choose_version(versions[-1], now, accepts_loss=True))
+    assert versions == sorted(set(versions))
+    assert versions[-1] < 1 << 31
