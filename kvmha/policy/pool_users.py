@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 
 from kvmha.policy.pools import DELETING, is_expired
+from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -44,6 +45,8 @@ class NodeUsers(Record):
     absent: Mapping[str, str] = {}
     """By those that it cannot read and another node may, what to say if none can."""
     errors: tuple[str, ...] = ()
+    doubted_s: float = 0.0
+    """By so much its clock may be ahead, or have been behind: it has jumped within the seven days."""
 
 
 class DiskUsers(Record):
@@ -91,8 +94,9 @@ def combine(answers: Mapping[str, NodeUsers], silent: Sequence[str], *, now: flo
         for name in {name for answer in answers.values() for name in answer.users}
         if all(name in answer.users for answer in answers.values())
     }
-    clocks = [now, *(answer.at for answer in answers.values())]
-    return DiskUsers(users=users, unknown=tuple(dict.fromkeys(unknown)), earliest=min(clocks), latest=max(clocks))
+    latest = max([now, *(answer.at for answer in answers.values())])
+    earliest = min([now, *(answer.at - answer.doubted_s for answer in answers.values())])
+    return DiskUsers(users=users, unknown=tuple(dict.fromkeys(unknown)), earliest=earliest, latest=latest)
 
 
 def judge_disk(disk: PoolDisk, found: DiskUsers) -> DiskVerdict:
@@ -106,7 +110,7 @@ def judge_disk(disk: PoolDisk, found: DiskUsers) -> DiskVerdict:
         return LEFT_OVER
     if disk.state == DELETING:
         return DELETE
-    # A date before the disk was made is that of a clock which was wrong.
-    if not disk.unused_since or disk.unused_since < disk.made_at:
+    # A date before the disk was made, or in the future, is that of a clock which was wrong.
+    if not disk.unused_since or not disk.made_at <= disk.unused_since <= max(found.latest, disk.made_at) + DAY_S:
         return UNUSED
     return DELETE if is_expired(disk, found.earliest) else KEPT

@@ -5,6 +5,7 @@ Invariant: the newest backup of a UUID is never outdated. Functions take backups
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -12,7 +13,7 @@ from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.time_window import parse_window
-from kvmha.policy.units import DAY_S
+from kvmha.policy.units import CLOCK_AHEAD_S, DAY_S
 from kvmha.record import Record
 
 # A backup that stores so many times the usual amount of so many before it is unusual.
@@ -75,9 +76,29 @@ def choose_outdated(
     if len(lines := split_by_guest(backups)) > 1:
         old = {each.id for line in lines for each in choose_outdated(line, settings, now=now, local_time=local_time)}
         return tuple(backup for backup in backups if backup.id in old)
-    given = backups
     # The dates that another site gives its backups do not decide which of them stay here.
-    backups = [each.replace(at=each.pulled_at, is_by_hand=False) if each.pulled_at else each for each in given]
+    dated = [each.replace(at=each.pulled_at, is_by_hand=False) if each.pulled_at else each for each in backups]
+    # Where the dates go back, either clock may have been the wrong one.
+    datings = (dated, _raise_early_dates(dated, now))
+    kept = {name for dating in datings for name in _choose_kept(dating, settings, now, local_time)}
+    return tuple(backup for backup in backups[:-1] if backup.id not in kept)
+
+
+def _raise_early_dates(backups: Sequence[Backup], now: float) -> list[Backup]:
+    """Give a backup that is dated before an earlier one the latest date that it can have: that of the next."""
+    latest = list(itertools.accumulate((backup.at for backup in backups), max))
+    following = max(now, latest[-1])
+    raised = []
+    for backup, at in zip(reversed(backups), reversed(latest)):
+        if backup.at >= at - CLOCK_AHEAD_S:
+            following = backup.at
+        raised.append(backup.replace(at=following))
+    return raised[::-1]
+
+
+def _choose_kept(
+    backups: Sequence[Backup], settings: BackupSettings, now: float, local_time: Callable[[float], Any]
+) -> set[str]:
     by_hand = [backup for backup in reversed(backups) if backup.is_by_hand][: settings.keep_by_hand]
     since = min(now, backups[-1].at) - settings.keep_within_s
     kept = {backup.id for backup in backups if backup.is_protected or backup.at >= since or backup in by_hand}
@@ -85,13 +106,13 @@ def choose_outdated(
     # A night is one day, also if its backups run past midnight.
     start_min, end_min = parse_window(settings.window) or (0, 0)
     day_start_s = start_min * 60 if 0 < end_min < start_min else 0
-    for period, count in keep.items():
+    for period, count in settings.keep_of_guest(backups[0].guest).items():
         last: dict[object, str] = {}
         for backup in (backup for backup in reversed(backups) if backup not in by_hand):
             at = backup.at - day_start_s
             last.setdefault(_find_period(period, at, local_time(at)), backup.id)
         kept.update(list(last.values())[:count])
-    return tuple(backup for backup in given[:-1] if backup.id not in kept)
+    return kept
 
 
 def _find_period(period: str, at: float, local: Any) -> object:

@@ -64,8 +64,10 @@ def compare(before: StoredDefinition, after: StoredDefinition) -> list[LeftDisk]
     if after.revision <= before.revision or uuid != _read_uuid(before.xml):
         return []
     new = _read_sources(after.xml)
+    # The clock of this change may be behind that of the last.
+    changed_at = max(after.changed_at, before.changed_at + 0.001)
     return [
-        LeftDisk(uuid=uuid, source=source, successor=new[target], revision=after.revision, changed_at=after.changed_at)
+        LeftDisk(uuid=uuid, source=source, successor=new[target], revision=after.revision, changed_at=changed_at)
         for target, source in _read_sources(before.xml).items()
         if target in new and source not in new.values()
     ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha import alert, system_log
-from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state import cluster_source, steady_clock
 from kvmha.features.backup import proof_schedule
 from tests import backup_workplace, private_libvirt
 from tests.backups.guest import Guest
@@ -26,6 +26,8 @@ def guest(node, monkeypatch):
     """web1, without disks so far, in a new cluster with an empty repository."""
     guest = Guest(node)
     monkeypatch.setattr(node, "wall_clock", guest.wall_clock)
+    # Days pass here by the time of day alone, which would look like a jump of the clock.
+    monkeypatch.setattr(steady_clock, "note", lambda _host: None)
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", guest.snapshot)
     monkeypatch.setattr(proof_schedule, "prove_due_backup", lambda _host: None)
     monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: guest.journal.append(text))

@@ -4,11 +4,19 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.policy.disk_snapshots import UNDO_KEPT_S
+from kvmha.policy.pools import KEPT_S
+from kvmha.policy.units import DAY_S
+from kvmha.tools.systemd.timer_rest import LONGEST_S
 from tests.sim import clocks, clusters, invariants, pair
-from tests.sim.guests import END, REWIND, STOP
+from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.test_old_host_first import FIELDS, boot, lose
+from tests.sim.test_status import Status
+from tests.sim.test_undone_restores import allowed, wait_for_timer
 from tests.sim.tools import timers
 from tests.sim.tools.pacemaker import Pacemaker
+from tests.sim.verbs import backups
+from tests.sim.verbs.pair import with_snapshot
 
 
 def for_each_error(quick):
@@ -84,3 +92,102 @@ def test_the_host_that_runs_alone_wins_over_one_that_boots(ahead_s):
     accept_loss(world, "n2", "n1")
     clocks.correct_all(world)
     check_that_n1_joins_n2(world)
+
+
+# -------------------------------------------------------------------- deletions
+
+
+def let_hosts_compare(world):
+    for _ in range(3):
+        timers.wait_for_watch(world)
+
+
+def set_wrong(world, ahead_s, *names):
+    for name in names:
+        clocks.set_wrong(world, name, ahead_s)
+    let_hosts_compare(world)
+
+
+def do_with_wrong_clock(world, ahead_s, names, action):
+    """Date something by clocks that are behind, and correct them; or let them jump ahead afterwards."""
+    set_wrong(world, min(ahead_s, 0), *names)
+    action()
+    set_wrong(world, max(ahead_s, 0), *names)
+
+
+@for_each_error(quick="")
+@pytest.mark.parametrize("names", [("n1",), ("n1", "n2")], ids=["one host", "both hosts"])
+def test_a_removed_disk_has_its_seven_days(ahead_s, names):
+    world = pair.pair()
+    world.guests.allow("web1", DROP)
+    world.skip_time(30 * DAY_S)
+    do_with_wrong_clock(world, ahead_s, names, lambda: world.kvmha("n1", "disk remove web1 vdb", rc=0))
+    assert "web1-vdb: unused, kept" in world.kvmha("n1", "pool prune", rc=0).out
+    world.skip_time(KEPT_S - 280)
+    assert "web1-vdb: unused, kept" in world.kvmha("n1", "pool prune", rc=0).out
+    clocks.correct_all(world)
+    let_hosts_compare(world)
+    world.skip_time(KEPT_S)
+    assert "web1-vdb: deleted" in world.kvmha("n1", "pool prune", rc=0).out
+
+
+@for_each_error(quick="")
+@pytest.mark.parametrize("names", [("n1",), ("n1", "n2")], ids=["one host", "both hosts"])
+def test_the_state_before_a_restore_has_its_three_days_on_both_hosts(ahead_s, names):
+    def count_after(seconds):
+        world.skip_time(seconds)
+        wait_for_timer(world)
+        return [len(pair.snapshots(world, node, "vg0")) for node in ("n1", "n2")]
+
+    world = allowed(with_snapshot(), "web1")
+    do_with_wrong_clock(world, ahead_s, names, lambda: world.kvmha("n1", "snapshot restore web1 --confirm web1", rc=0))
+    assert count_after(UNDO_KEPT_S - 280) == [2, 2]
+    assert count_after(LONGEST_S + 600) == [1, 1]
+
+
+@for_each_error(quick="")
+def test_recent_backups_stay(ahead_s):
+    def back_up():
+        for _ in range(2):
+            world.kvmha("n1", "backup run db1", rc=0)
+
+    world = clusters.three_nodes()
+    files = world.nodes["n1"].files
+    described = files.read("/root/cluster.yaml").decode().partition("backup:")[0]
+    files.put("/root/cluster.yaml", f"{described}backup: {{repository: {backups.REPOSITORY}, keep: {{by_hand: 0}}}}\n")
+    world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0)
+    back_up()
+    do_with_wrong_clock(world, ahead_s, world.nodes, back_up)
+    back_up()
+    world.kvmha("n1", "backup prune", rc=0)
+    assert len(backups.read_backups(world, "db1")) == 6
+    clocks.correct_all(world)
+    let_hosts_compare(world)
+    world.skip_time(20 * DAY_S)
+    back_up()
+    world.kvmha("n1", "backup prune", rc=0)
+    assert len(backups.read_backups(world, "db1")) < 8
+
+
+# ---------------------------------------------------- commands, and the comparison
+
+
+@for_each_error(quick="minutes behind")
+@pytest.mark.parametrize("name", ["n1", "n2"], ids=["the coordinator", "the other host"])
+def test_a_wrong_clock_is_named_and_holds_up_no_command(ahead_s, name):
+    def describe(node):
+        return [point["said"] for point in Status(world, node).amiss if point["name"] == "clocks"]
+
+    world = pair.pair()
+    set_wrong(world, ahead_s, name)
+    is_n2_ahead = (ahead_s > 0) == (name == "n2")
+    assert [f"{'ahead of' if is_n2_ahead else 'behind'} n1:" in said for said in describe("n1")] == [True]
+    world.guests.allow("web1", STOP, END)
+    for node, line in (("n2", "guest restart web1"), ("n2", "migrate web1 n2"), ("n1", "drain n2")):
+        began_at = world.clock
+        world.kvmha(node, line, rc=0)
+        assert world.clock - began_at < 60
+    world.kvmha("n1", "undrain n2", rc=0)
+    clocks.correct_all(world)
+    let_hosts_compare(world)
+    assert describe("n1") == describe("n2") == []

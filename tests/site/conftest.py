@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha import alert, system_log
-from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state import cluster_source, steady_clock
 from tests import backup_workplace, private_libvirt
 from tests.site.two_sites import Sites
 from tests.zoo.one_node import one_node
@@ -27,6 +27,8 @@ def sites(node, monkeypatch):
     """The cluster demo without guests, and the machine lyon without replicas; both repositories are empty."""
     sites = Sites(node)
     monkeypatch.setattr(node, "wall_clock", sites.wall_clock)
+    # Days pass here by the time of day alone, which would look like a jump of the clock.
+    monkeypatch.setattr(steady_clock, "note", lambda _host: None)
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", sites.snapshot)
     monkeypatch.setattr(system_log, "write", lambda _tag, text, **_how: sites.journal.append(text))
     monkeypatch.setattr(alert, "send", lambda _host, each, seconds: sites.alerts.append(each))

@@ -10,7 +10,7 @@ import functools
 from kvmha.actions.admission import safety
 from kvmha.host import Host
 from kvmha.policy.scheduler_plan import PlannedChange
-from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, probes
+from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, node_clocks, probes
 from kvmha.tools.pacemaker.cib import Document, Element, move_constraint, simulated_events, stay_constraint
 from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
@@ -88,7 +88,7 @@ class BlockedGuest:
 
     def lift_block(self, root: Element) -> None:
         """Do the same within an edit."""
-        move_constraint.lift_block(root, self._name, self._source, now=int(self._host.wall_clock()))
+        move_constraint.lift_block(root, self._name, self._source, now=int(node_clocks.read_latest(self._host)))
 
     def _add_stay(self, root: Element) -> None:
-        stay_constraint.add(root, self._name, self._source, now=self._host.wall_clock())
+        stay_constraint.add(root, self._name, self._source, now=node_clocks.read_latest(self._host))

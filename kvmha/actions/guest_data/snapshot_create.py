@@ -13,11 +13,12 @@ from kvmha.actions.guest_data.thin_replicas import NotThinError, ReplicatedDisk
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.interruption import Undisturbed
-from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, DiskSnapshot
+from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.block import lvm
 from kvmha.tools.block.lvm import ThinVolume
+from kvmha.tools.pacemaker import node_clocks
 
 
 class NewSnapshot(Record):
@@ -28,6 +29,11 @@ class NewSnapshot(Record):
     """Those with thin volumes of it."""
     is_identical: bool
     """The guest wrote nothing meanwhile, so that all nodes have the same data in it."""
+
+
+def choose_date(host: Host, kind: str) -> int:
+    """Return a new snapshot's date. One that is removed by its age is too old by no node's clock."""
+    return int(node_clocks.read_latest(host) if kind == UNDO else host.wall_clock())
 
 
 class SnapshotMaker:
@@ -82,7 +88,7 @@ class SnapshotMaker:
         """Return the snapshot that ``create`` would make, without an id. Raises as ``create``."""
         self._require_node(guest)
         sizes = {disk.target: disk.size for disk in self.disks}
-        snapshot = DiskSnapshot(id="", guest=guest, at=int(self._host.wall_clock()), kind=kind, disks=sizes)
+        snapshot = DiskSnapshot(id="", guest=guest, at=choose_date(self._host, kind), kind=kind, disks=sizes)
         return NewSnapshot(snapshot=snapshot, nodes=tuple(self.origins), is_identical=False)
 
     def create(

@@ -27,7 +27,7 @@ from kvmha.policy.formats import format_bytes
 from kvmha.policy.pool_state import PRUNE_NOW
 from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
 from kvmha.remedy import about, advise
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, node_clocks
 from kvmha.tools.pacemaker.cib import Cib, Element, pool_disks
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -214,7 +214,7 @@ class ClusterPools:
 
     def give_up(self, root: Element, disk: PoolDisk) -> None:
         """Begin the seven days of a disk, in the transaction after which no definition names it."""
-        self.edit(root, disk, work="", unused_since=round(self.host.wall_clock()))
+        self.edit(root, disk, work="", unused_since=round(node_clocks.read_latest(self.host)))
 
     def delete(self, disk: PoolDisk) -> None:
         """Delete a disk that no definition names, and then its record; that stays for a node that is off."""

@@ -9,11 +9,12 @@ from collections.abc import Iterable
 from kvmha.actions.pools import absent_nodes
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, KEPT, definition_path
+from kvmha.cluster.state import steady_clock
 from kvmha.host import CommandError, Host
 from kvmha.policy import pool_users
 from kvmha.policy.guest_claims import STANDS_ON, WRITES, Claim
 from kvmha.policy.pool_users import DiskUsers, NodeUsers
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.pools import KEPT_S, PoolDisk
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.storage.exclusive_use import read_claims, with_aliases
 from kvmha.stored_json import from_plain
@@ -56,9 +57,12 @@ def find_users(host: Host, document: Document) -> NodeUsers:
         host.call_with_timeout(lambda: search.run(document), what="its storage", timeout=STORAGE_TIMEOUT_S)
     except (CommandError, DefinitionsError, OSError, ValueError) as error:
         search.errors.append(str(error))
+    earliest = steady_clock.read_earliest(host, KEPT_S)
+    now = host.wall_clock()
     # Copies: a search that hangs may go on.
     return NodeUsers(
-        at=host.wall_clock(),
+        at=now,
+        doubted_s=round(now - earliest),
         users={name: tuple(sorted(users)) for name, users in search.users.items()},
         read=tuple(sorted(search.read)),
         absent=dict(search.absent),

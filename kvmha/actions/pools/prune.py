@@ -9,6 +9,7 @@ from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users
 from kvmha.actions.pools.cluster_pools import ClusterPools
+from kvmha.cluster.state import steady_clock
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import pool_users
@@ -108,7 +109,7 @@ class Prune:
         elif verdict == UNUSED:
             since = round(max(found.latest, disk.made_at))
             self._change(disk, document.records, unused_since=since)
-            self._report_kept(disk.replace(unused_since=since))
+            self._report_kept(disk.replace(unused_since=since), found)
         elif verdict == DELETE:
             self._delete(disk, document.records)
         else:
@@ -147,7 +148,7 @@ class Prune:
     def _report_unchanged(self, disk: PoolDisk, found: DiskUsers) -> None:
         verdict = pool_users.judge_disk(disk, found)
         if verdict == KEPT:
-            self._report_kept(disk)
+            self._report_kept(disk, found)
         elif verdict == NOT_KNOWN:
             stays = f"{disk.name}: stays, as it is not known whether something uses it"
             self.problems += [*found.off.values(), *found.unknown, stays]
@@ -159,11 +160,14 @@ class Prune:
                 f"{disk.name}: may be half deleted, and {users} still refers to it (remove the disk from {users})"
             )
 
-    def _report_kept(self, disk: PoolDisk) -> None:
+    def _report_kept(self, disk: PoolDisk, found: DiskUsers) -> None:
         until = disk.unused_since + KEPT_S
         self.kept.append(KeptDisk(name=disk.name, until=until))
         why = f"left by an interrupted {disk.work} for {disk.guest}" if disk.work else "unused"
-        self._pools.report(f"{disk.name}: {why}, kept until {dates.format_local(until, dates.MINUTE)}")
+        how_long = f"until {dates.format_local(until, dates.MINUTE)}"
+        if until <= found.latest:
+            how_long = "for now: a host's clock differs, or has jumped in the last 7 days"
+        self._pools.report(f"{disk.name}: {why}, kept {how_long}")
 
 
 def _read_namers(live: Cib) -> object:
@@ -179,6 +183,7 @@ def keep_used_disks(pools: ClusterPools) -> None:
     A definition in the cluster does so when it is stored. Nobody tells kvmha of a file or an image that names one.
     """
     dated = [disk for disk in pools.disks.values() if disk.unused_since and disk.state != DELETING]
+    steady_clock.note(pools.host)
     if dated and pools.status.is_quorate:
         users = disk_users.find_users(pools.host, cib.query_document(pools.host)).users
         for disk in dated:

@@ -15,6 +15,7 @@ from kvmha.actions.guest_config import lost_configurations
 from kvmha.actions.status import (
     bookkeeping_status,
     check_table,
+    clock_status,
     command_status,
     guest_waits,
     lost_definitions,
@@ -151,6 +152,7 @@ def gather_status(
         status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host))
         status = status.with_more(*lost_configurations.make_points(source.status))
         status = status.with_more(*bookkeeping_status.gather_points(host, _list_online(source), snapshot, status))
+        status = status.with_more(*clock_status.gather_points(host, here, _list_online(source)))
         silent = answers.guest_agents.gather_points(host, source.document.records, source.status, of_libvirt)
         status = status.with_more(*silent)
         if live.claims is not None:

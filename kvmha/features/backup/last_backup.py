@@ -41,7 +41,7 @@ from kvmha.policy.guest_state import LAST_BACKUP_LOCK
 from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, node_clocks
 from kvmha.tools.pacemaker.cib import Document, Element, kept_stopped, move_constraint, node_status
 
 if TYPE_CHECKING:
@@ -118,7 +118,7 @@ def check_last(host: Host, guest: str) -> str:
     obstacles = {
         "not managed by the cluster (end its maintenance first": resource.nodes and not resource.is_managed,
         "is being moved by kvmha migrate or drain (wait for the end of that": (
-            move_constraint.moving_until(root, guest) > host.wall_clock()
+            move_constraint.moving_until(root, guest) > node_clocks.read_latest(host)
         ),
         "its memory is saved at each stop, and backups do not include saved memory (remove its parameter snapshot": (
             live_cluster.find_params(document, guest).get("snapshot")

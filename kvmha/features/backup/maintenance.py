@@ -11,7 +11,7 @@ from kvmha.actions.backup_store.catalog import TAGS, Catalog
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.command_frame.progress import Say
-from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state import cluster_source, steady_clock
 from kvmha.errors import UserError
 from kvmha.features.backup import node_work, removal, schedule
 from kvmha.host import CommandError, Host
@@ -93,6 +93,7 @@ class Maintenance:
 
     def run(self, watch: Callable[[], None] = lambda: None) -> Iterator[MaintenanceProblem]:
         """Do the tasks that are due here, and yield what goes wrong."""
+        steady_clock.note(self.host)
         known = None
         failures = []
         for known, task in self._find_tasks():
@@ -240,6 +241,7 @@ def prune(host: Host, settings: BackupSettings, known: ClusterBackups | None, *,
         old = removal.choose_all_old(host, catalog, settings, guests, pulled)
         repository.refuse_unwritable(restic)
         if operation.proceed():
+            steady_clock.note(host)
             removal.remove_old(restic, catalog, old)
         return old
 

@@ -11,27 +11,32 @@ from collections.abc import Mapping, Sequence
 from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog, is_finished
-from kvmha.cluster.state import site_state
+from kvmha.cluster.state import site_state, steady_clock
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
 from kvmha.policy import stored_backups
 from kvmha.policy.backup_plan import BackupSettings
+from kvmha.policy.backup_records import is_past
 from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.site import describe_pulled
 from kvmha.policy.stored_backups import Backup
+from kvmha.policy.units import DAY_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 from kvmha.tools.restic import NotRemovedError, Restic, format_time
 
+DOUBT_S = 3 * DAY_S
+"""After a jump of the clock, new backups replace no old ones for so long at least."""
+
 
 def choose_old(host: Host, catalog: Catalog, settings: BackupSettings, guest: str) -> tuple[Backup, ...]:
     """Return the backups of a guest that are not to be kept, and what failed runs have left. Raises ResticError."""
-    ahead = catalog.dated_ahead(guest)
-    counted = [each for each in catalog.of_guest(guest) if each not in ahead]
+    now = steady_clock.read_earliest(host, max(settings.keep_within_s, DOUBT_S))
+    counted = [each for each in catalog.of_guest(guest) if is_past(max(each.at, each.pulled_at), now)]
     broken: list[Backup] = []
     while True:
-        outdated = stored_backups.choose_outdated(counted, settings, now=host.wall_clock(), local_time=time.localtime)
+        outdated = stored_backups.choose_outdated(counted, settings, now=now, local_time=time.localtime)
         pairs = (pair for line in split_by_guest(counted) for pair in zip(line, line[1:]))
         heirs = [new for old, new in pairs if old in outdated and new not in outdated]
         lacking = [heir for heir in heirs if not catalog.has_all_pieces(heir)]

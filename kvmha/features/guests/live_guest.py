@@ -19,6 +19,7 @@ from kvmha.tools.domain import addresses, disk_elements, error_policy
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.device_changes import DeviceChanges
 from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, NO_SLOT
+from kvmha.tools.pacemaker import node_clocks
 from kvmha.tools.pacemaker.cib import Element as CibElement
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint
 
@@ -65,7 +66,7 @@ class LiveGuest:
             problem = f"is {seen.pending.lower()} (wait for the end of that)"
         elif seen.is_failed or len(seen.nodes) > 1:
             problem = with_remedy("has failed", "see " + advise("kvmha status"))
-        elif move_constraint.moving_until(root, self.name) > self.host.wall_clock():
+        elif move_constraint.moving_until(root, self.name) > node_clocks.read_latest(self.host):
             problem = "is being migrated (wait for the end of that)"
         elif seen.nodes and kept_stopped.is_at_other_site(root, self.name):
             problem = "has left for another site, and still runs here (wait for its stop)"

@@ -36,7 +36,7 @@ from kvmha.policy.cluster_snapshot import Resource
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.storage import left_disks
-from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate, rest
+from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate, node_clocks, rest
 from kvmha.tools.pacemaker.cib import (
     Document,
     Element,
@@ -239,14 +239,14 @@ class GuestPower:
         if not self._operation.proceed(by_transaction=True):
             return PowerChange(guest=name, result="stopped", stopped_on=self._node)
         self._options.report(f"{name}: is being moved, and stops when that has ended or is aborted")
-        deadline = self._host.wall_clock() + self._read_timeout_s("migrate_to")
-        while self._host.wall_clock() < deadline + self._timeout_s:
+        deadline = self._host.now() + self._read_timeout_s("migrate_to")
+        while self._host.now() < deadline + self._timeout_s:
             self._store.read()
             guest = GuestPower(self._operation, self._store, name, self._along)
             if guest.end_move():
                 return guest.stop(is_forced=is_forced)
             # A copy of its disks renews its constraint for as long as it takes.
-            deadline = max(deadline, move_constraint.moving_until(self._store.live.root, name))
+            deadline = max(deadline, self._host.now() + self._find_move_left_s(self._store.live.root))
             self._host.sleep(MOVE_POLL_S)
         raise self._still_running_error()
 
@@ -324,8 +324,11 @@ class GuestPower:
         busy = (each for each in self._store.status.resources if each.name in names and each.pending)
         return any(each.pending == MIGRATING or len(each.nodes) > 1 for each in busy)
 
+    def _find_move_left_s(self, root: Element) -> float:
+        return move_constraint.moving_until(root, self._name) - node_clocks.read_latest(self._host)
+
     def _is_being_moved(self, root: Element) -> bool:
-        return move_constraint.moving_until(root, self._name) > self._host.wall_clock() and not self._is_move_dead(root)
+        return self._find_move_left_s(root) > 0 and not self._is_move_dead(root)
 
     def _refuse_migration(self) -> None:
         self._refuse_move(self._live.root)
@@ -334,8 +337,7 @@ class GuestPower:
 
     def _refuse_move(self, root: Element) -> None:
         if self._is_being_moved(root):
-            until = move_constraint.moving_until(root, self._name)
-            minutes = -(-int(until - self._host.wall_clock()) // 60)
+            minutes = -(-int(self._find_move_left_s(root)) // 60)
             remedy = f"wait for the end of that, {minutes} min at most"
             raise UserError(about(self._name, f"is being moved by kvmha migrate or drain ({remedy})"))
 
@@ -456,7 +458,7 @@ class GuestPower:
 
     def _pin(self, *, is_banned: bool) -> None:
         """Have the guest run on its node; while it is banned, nowhere."""
-        now = int(self._host.wall_clock())
+        now = int(node_clocks.read_latest(self._host))
         until = now + int(self._timeout_s)
         banned_until = now + BAN_S if is_banned else 0
 

@@ -24,7 +24,7 @@ from kvmha.resources.virtual_domain import disk_copy_state
 from kvmha.resources.virtual_domain.disk_copy_state import DiskCopyState
 from kvmha.tools.libvirt import CopyCancelled, CopyResult, LibvirtError
 from kvmha.tools.linux import stat
-from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker import cib, crm_resource, node_clocks
 from kvmha.tools.pacemaker.cib import move_constraint
 
 HOLD_S = 300.0
@@ -150,7 +150,7 @@ class DiskCopy:
     # -------------------------------------------------------------------- steps
 
     def _keep_stopped(self) -> None:
-        expires_at = self.host.wall_clock() + HOLD_S
+        expires_at = node_clocks.read_latest(self.host) + HOLD_S
         cib.apply_edit(
             self.host, lambda root: move_constraint.hold(root, self.guest.name, self.source, until=int(expires_at))
         )
@@ -232,7 +232,7 @@ class DiskCopy:
         try:
             self._keep_stopped()
         except CommandError as error:
-            if self.host.wall_clock() > self._held_until - HOLD_INTERVAL_S:
+            if node_clocks.read_latest(self.host) > self._held_until - HOLD_INTERVAL_S:
                 self._is_stopped = True
                 raise DiskCopyError(about(self.guest.name, f"cannot be kept stopped any longer: {error}")) from None
 

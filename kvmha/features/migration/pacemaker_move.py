@@ -17,7 +17,7 @@ from kvmha.record import Record
 from kvmha.remedy import without_subject
 from kvmha.resources.virtual_domain import migration_history, started_domains
 from kvmha.tools.libvirt import Libvirt, LibvirtError, Progress
-from kvmha.tools.pacemaker import cib, probes, rest
+from kvmha.tools.pacemaker import cib, node_clocks, probes, rest
 from kvmha.tools.pacemaker.cib import Element, disk_records, move_constraint, node_status, stale_history
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ def add_move_constraint(
         allow_migrate="false" if is_cold else guest.resource.meta.get("allow-migrate", ""),
         on_fail="block" if guest.blocked_on or not is_cold else guest.on_fail,
     )
-    expires_at = int(context.host.wall_clock() + timeout_s)
+    expires_at = int(node_clocks.read_latest(context.host) + timeout_s)
     leaves = guest.source if guest.is_pinned else ""
     move_constraint.add(root, guest.name, target, until=expires_at, settings=settings, source=leaves)
     if not is_cold:
@@ -401,7 +401,7 @@ class PacemakerMove:
         """
         if self._is_returning:
             return
-        expires_at = int(self.host.wall_clock() + self.timeout_s)
+        expires_at = int(node_clocks.read_latest(self.host) + self.timeout_s)
         settings = move_constraint.MigrationSettings(allow_migrate="false", on_fail=self.guest.on_fail)
 
         def order_return(root: Element) -> None:

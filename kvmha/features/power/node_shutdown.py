@@ -30,7 +30,7 @@ from kvmha.resources.drbd import held_mark, peer_data_store, replica_state
 from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.tools import drbd, nut
 from kvmha.tools.corosync import corosync_cpgtool
-from kvmha.tools.pacemaker import cib, promotion_constraints
+from kvmha.tools.pacemaker import cib, node_clocks, promotion_constraints
 from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import systemctl
@@ -127,7 +127,7 @@ class NodeShutdown:
             self._empty_at = host.now() + ((state and state.warning_s) or request.battery_s or math.inf)
         try:
             if self._held:
-                edit = partial(shutdown_hold.hold, roles=self._held, now=host.wall_clock())
+                edit = partial(shutdown_hold.hold, roles=self._held, now=node_clocks.read_latest(host))
                 cib.apply_edit(host, edit, timeout=QUERY_TIMEOUT_S)
             elif not self._is_whole and self._is_quorate:
                 cib.apply_edit(host, self._write_drain, timeout=QUERY_TIMEOUT_S)

@@ -13,7 +13,8 @@ from kvmha.actions.guest_config.blocked_guest import find_source
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import recover_disk_copy
 from kvmha.policy.claims import DRAIN, READ
-from kvmha.tools.pacemaker import cib, consent, rest
+from kvmha.policy.units import DAY_S
+from kvmha.tools.pacemaker import cib, consent, node_clocks, rest
 from kvmha.tools.pacemaker.cib import Element, move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
@@ -40,7 +41,7 @@ def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> 
         if end and not holder and _is_over(context, name):
             _remove_and_say(context, name, end, say)
             continue
-        if not 0 < end < host.wall_clock() - GRACE_S or context.here != (holder or first):
+        if not end or context.here != (holder or first) or not _has_expired(context, name, end):
             continue
         if not is_quiet(host):
             break
@@ -61,6 +62,12 @@ def is_claimed(context: MigrationContext, name: str) -> bool:
     claims.publish(context.access)
     held = claims.query(context.access)
     return any(claim.kind == DRAIN or (claim.kind != READ and name in claim.guests) for claim in held)
+
+
+def _has_expired(context: MigrationContext, name: str, end: float) -> bool:
+    """Tell whether an end has passed, or is one that a wrong clock gave to a command that has died."""
+    left_s = end - node_clocks.read_latest(context.host)
+    return left_s < -GRACE_S or (left_s > DAY_S and not is_claimed(context, name))
 
 
 def _is_over(context: MigrationContext, name: str) -> bool:

@@ -12,7 +12,7 @@ from kvmha.features.reconcile.cancelled_monitors import list_cancelled_remarks
 from kvmha.host import Host
 from kvmha.ocf import state_file
 from kvmha.policy.guest_state import CLEAN_SHUTDOWN
-from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, rest
+from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, node_clocks, rest
 from kvmha.tools.pacemaker.cib import Document, history_marks, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
@@ -36,7 +36,7 @@ def forget_migrations(context: MigrationContext) -> bool:
         return True
     # A command that moves guests is about to order the next move, and forgets them all at its end.
     moved = move_constraint.constrained_resources(root)
-    if any(move_constraint.moving_until(root, name) > host.wall_clock() for name in moved):
+    if any(move_constraint.moving_until(root, name) > node_clocks.read_latest(host) for name in moved):
         return False
     return ended_migrations.forget(host, is_due)
 
@@ -68,7 +68,7 @@ def clear_last_failures(host: Host, here: str) -> bool:
 def _remove_leftovers(host: Host, live: Document, here: str) -> bool:
     """Remove the marks and counts of a repair that was killed; tell whether there were none."""
     if history_marks.find_all(live.root):
-        apply_when_quiet(host, functools.partial(history_marks.remove_old, now=host.wall_clock()))
+        apply_when_quiet(host, functools.partial(history_marks.remove_old, now=node_clocks.read_latest(host)))
         return False
     counts = [(node, name) for node, name in last_failures.list_counts(live.root) if node == here]
     if counts and is_quiet(host):

@@ -199,10 +199,10 @@ def _migrate(host: Host, name: str, targets: list[str], reason: str, say: Callab
 
 def _is_due(host: Host, name: str) -> bool:
     try:
-        return float(host.read(f"{NOT_BEFORE}/{name}")) <= host.wall_clock()
+        return not 0 < float(host.read(f"{NOT_BEFORE}/{name}")) - host.now() <= FAILED_S + 1
     except (OSError, ValueError):
         return True
 
 
 def _postpone(host: Host, name: str, seconds: float) -> None:
-    host.write(f"{NOT_BEFORE}/{name}", f"{host.wall_clock() + seconds:.0f}")
+    host.write(f"{NOT_BEFORE}/{name}", f"{host.now() + seconds:.0f}")

@@ -16,7 +16,7 @@ from kvmha.actions.guest_config import restart_maintenance
 from kvmha.actions.images import catch_up
 from kvmha.alert import transient_standby
 from kvmha.cluster.facts import Facts, facts_from_files, written_disks
-from kvmha.cluster.state import start_times, unwritable_files
+from kvmha.cluster.state import start_times, steady_clock, unwritable_files
 from kvmha.cluster.state.cluster import gather_definitions
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S
 from kvmha.cluster.state.missing_files import publish_missing_files
@@ -53,7 +53,7 @@ from kvmha.policy.disk_places import DiskRecord
 from kvmha.resources.virtual_domain import start_time
 from kvmha.storage import definition_copies
 from kvmha.tools.linux import run_space
-from kvmha.tools.pacemaker import consent, lost_nodes, rest
+from kvmha.tools.pacemaker import consent, lost_nodes, node_clocks, rest
 from kvmha.tools.pacemaker.cib import Element, disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
@@ -127,6 +127,7 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
     nodes = tuple(node.replace(node=context.here) for node in gather_definitions(host, text))
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
     steps: tuple[Callable[[], bool], ...] = (
+        functools.partial(_compare_clocks, context),
         functools.partial(thin_pool_repairs.release_metadata_snapshots, host, repairs.saying("thin pool")),
         functools.partial(full_pools.guard_thin_pools, context, repairs.saying("thin pool")),
         functools.partial(thin_pool_repairs.switch_zeroing_on, context, repairs.saying("thin pool")),
@@ -182,6 +183,12 @@ def _forget_retries(context: MigrationContext, retries: Retries) -> bool:
     if retries.list_ended() and not rest.is_at_rest(context.host, context.document):
         return False
     retries.forget_ended()
+    return True
+
+
+def _compare_clocks(context: MigrationContext) -> bool:
+    steady_clock.note(context.host)
+    node_clocks.compare(context.host, context.here)
     return True
 
 

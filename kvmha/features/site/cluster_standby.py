@@ -36,7 +36,7 @@ from kvmha.policy.site_switch import STARTED
 from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, join
 from kvmha.tools.domain.disks import Disk, parse_hard_disks, read_disk
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, node_clocks
 from kvmha.tools.pacemaker.cib import Cib, Document, Element, kept_stopped, pool_disks, site_records
 from kvmha.tools.restic import Restic
 
@@ -73,7 +73,8 @@ class ClusterStandby(Standby):
             dropped = list_disk_names(before) - list_disk_names(after)
             for disk in pool_disks.read(live).values():
                 if disk.name in dropped and disk.work == REPLICA_WORK:
-                    pool_disks.write(root, disk.replace(work="", unused_since=round(self.host.wall_clock())))
+                    since = round(node_clocks.read_latest(self.host))
+                    pool_disks.write(root, disk.replace(work="", unused_since=since))
 
         cib.apply_edit(self.host, edit)
         safety.confirm_majority(self.host)

@@ -13,7 +13,7 @@ from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent, may_freeze
-from kvmha.actions.guest_data.snapshot_create import NewSnapshot, SnapshotMaker
+from kvmha.actions.guest_data.snapshot_create import NewSnapshot, SnapshotMaker, choose_date
 from kvmha.actions.pools import held_disks
 from kvmha.features.snapshots import snapshot_images, snapshot_records
 from kvmha.features.snapshots.snapshot_images import GuestImages
@@ -139,7 +139,7 @@ class ImageMaker:
         self._volumes = volumes
         self._mark = f"{BEGUN}/{images.guest}"
         sizes = images.prepare(kind)
-        self._part = DiskSnapshot(id="", guest=images.guest, at=int(host.wall_clock()), kind="", disks=sizes)
+        self._part = DiskSnapshot(id="", guest=images.guest, at=choose_date(host, kind), kind="", disks=sizes)
 
     def plan(self, guest: str, kind: str) -> NewSnapshot:
         """Return the snapshot that ``create`` would make, without an id."""

@@ -14,7 +14,7 @@ from kvmha.actions.guest_data import live_cluster, pool_room
 from kvmha.actions.guest_data.snapshot_create import NewSnapshot
 from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
 from kvmha.actions.guest_data.thin_replicas import NotThinError
-from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state import cluster_source, steady_clock
 from kvmha.errors import UserError
 from kvmha.features.snapshots import interrupted_restores, new_snapshot
 from kvmha.features.snapshots.snapshot_images import GuestImages
@@ -144,7 +144,8 @@ class SnapshotTimer:
                         interrupted_restores.start_abort(host, guest, undo)
         by_id = pool_room.find_volumes(host)
         present = (stored.snapshot for stored in by_id.values() if stored.snapshot not in self.removed)
-        for snapshot in disk_snapshots.choose_expired_undos(present, needed, now=host.wall_clock()):
+        now = steady_clock.read_earliest(host, UNDO_KEPT_S)
+        for snapshot in disk_snapshots.choose_expired_undos(present, needed, now=now):
             with self._noting_problems():
                 self._remove_volumes(by_id[snapshot.id])
         notes = undo_snapshots.read(document.records)
@@ -157,7 +158,7 @@ class SnapshotTimer:
     def _remove_undos_in_images(
         self, cluster: ClusterSnapshot, document: Document, guest: str, needed: set[str]
     ) -> None:
-        now = self._host.wall_clock()
+        now = steady_clock.read_earliest(self._host, UNDO_KEPT_S)
         kept = []
         if cluster.resource(guest) is not None:
             images = GuestImages(self._host, document, guest)

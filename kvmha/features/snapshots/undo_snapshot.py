@@ -26,7 +26,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.storage import thin_blocks
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, node_clocks
 from kvmha.tools.pacemaker.cib import undo_snapshots
 from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 
@@ -141,7 +141,7 @@ class UndoSnapshot:
             maker, volumes = self._prepare(cluster, images)
             if images.disks:
                 # First, so that the timer also finds what a kill leaves.
-                note = undo_snapshots.Note(at=int(host.wall_clock()) + 1, node=own_name(host))
+                note = undo_snapshots.Note(at=int(node_clocks.read_latest(host)) + 1, node=own_name(host))
                 cib.apply_edit(host, lambda root: undo_snapshots.write(root, guest, note))
             new = maker.create(guest, UNDO, None)
         new_snapshot.log_snapshot(

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from kvmha.host import Host
 from kvmha.policy.booleans import is_true
-from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
+from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.cib import Document, Element, history_marks, node_status, simulated_events, stale_history
 from kvmha.tools.pacemaker.cib.stale_history import Entry
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
@@ -53,7 +53,7 @@ def _forget(host: Host, live: Document, entry: Entry) -> bool:
     if not _would_disturb(host, live, root):
         # A migration may have been ordered while the scheduler was asked.
         return cib.query(host) == live.text and _refresh(host, entry)
-    marks = history_marks.make_name(host.wall_clock(), host.name())
+    marks = history_marks.make_name(node_clocks.read_latest(host), host.name())
     unmanage = functools.partial(history_marks.unmanage, name=marks, resources=(entry.resource,))
     unmanage(root)
     if _would_disturb(host, live, root):

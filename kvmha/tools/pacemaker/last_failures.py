@@ -19,7 +19,7 @@ from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.program_version import parse_version
 from kvmha.remedy import about
-from kvmha.tools.pacemaker import crm_mon, crm_simulate
+from kvmha.tools.pacemaker import crm_mon, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.cib import history_marks, node_status, simulated_events, stale_history
 from kvmha.tools.pacemaker.cib.stale_history import Entry
 from kvmha.tools.pacemaker.crm_attribute import Attribute
@@ -116,7 +116,7 @@ class LastFailures:
         if not entries:
             return
         host = self._host
-        marks = history_marks.make_name(host.wall_clock(), host.name())
+        marks = history_marks.make_name(node_clocks.read_latest(host), host.name())
         resources = {entry.resource for entry in entries}
         counts = _list_lacking_counts(live.root, entries)
         try:

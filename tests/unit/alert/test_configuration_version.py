@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.alert.configuration_version import ERA, choose_version, may_win
+from kvmha.alert.configuration_version import ERA, RAISED, choose_version, give_way, may_win
+from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus, ResourceStatus
+from tests.fakes import FakeHost
 
 
 @pytest.mark.parametrize(
@@ -44,3 +46,28 @@ def test_the_version_always_rises_and_fits_32_bits():
         versions.append(choose_version(versions[-1], now, accepts_loss=True))
     assert versions == sorted(set(versions))
     assert versions[-1] < 1 << 31
+
+
+@pytest.mark.parametrize(
+    ("has_gone_on", "online", "is_quorate", "theirs", "is_raised"),
+    [
+        (True, 1, True, 7, True),
+        (True, 1, True, 9, True),
+        (True, 1, True, 10, False),
+        (False, 1, True, 7, False),
+        (True, 2, True, 7, False),
+        (True, 1, False, 7, False),
+    ],
+)
+def test_a_booting_node_gives_way_only_to_one_that_has_gone_on_alone(
+    mocker, has_gone_on, online, is_quorate, theirs, is_raised
+):
+    node = NodeStatus(name="", is_online=False, is_unclean=False, is_standby=False, attributes={})
+    nodes = tuple(node.replace(name=f"n{number}", is_online=number <= online) for number in (1, 2))
+    mocker.patch.object(crm_mon, "query", return_value=ClusterStatus(is_quorate=is_quorate, nodes=nodes, resources=()))
+    other = FakeHost()
+    raising = ("cibadmin", "--modify", "--xml-text", '<cib admin_epoch="10"/>')
+    other.commands[raising] = ""
+    other.commands["test", "-e", RAISED] = (int(not has_gone_on), "", "")
+    other.commands["cibadmin", "--query", "--no-children"] = f'<cib admin_epoch="{theirs}"/>'
+    assert (give_way(other, 9), raising in other.ran) == (is_raised, is_raised)

@@ -45,6 +45,14 @@ def test_each_night_keeps_its_backup_and_one_by_hand_displaces_none():
     assert outdated(NIGHTS, SETTINGS.replace(keep={"daily": 0})) == []
 
 
+@pytest.mark.parametrize("behind_s", [7200, 14 * DAY_S, 3650 * DAY_S])
+def test_a_backup_by_a_clock_that_was_behind_is_not_old_and_displaces_none(behind_s):
+    settings = SETTINGS.replace(keep={"daily": 7}, window="")
+    days = [backup(1.8e9 + day * DAY_S) for day in range(7)]
+    wrong = [backup(days[-1].at + seconds - behind_s) for seconds in (600, 1200)]
+    assert outdated([*days, *wrong, backup(days[-1].at + 1800)], settings) == []
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_a_removal_now_and_then_keeps_what_one_at_the_end_would(seed):
     chance = random.Random(seed)

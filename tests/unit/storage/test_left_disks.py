@@ -42,6 +42,10 @@ def test_the_agent_refuses_only_a_definition_from_before_the_move(monkeypatch):
     start(other_guest)
 
 
+def test_a_disk_that_was_left_by_a_clock_that_is_behind_is_marked_too():
+    assert left_disks.select_newer(left_disks.compare(BEFORE, AFTER.replace(changed_at=1.0)), BEFORE)
+
+
 def test_a_configuration_that_goes_back_marks_nothing():
     assert left_disks.compare(AFTER, BEFORE) == []
 

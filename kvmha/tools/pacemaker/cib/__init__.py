@@ -20,6 +20,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.policy.booleans import is_true
 from kvmha.remedy import about
+from kvmha.tools.pacemaker import node_clocks
 from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status, stale_history, stay_constraint
 from kvmha.tools.pacemaker.cib.reader import Reader
 from kvmha.tools.pacemaker.cib.records import (
@@ -225,7 +226,7 @@ def apply_edit(host: Host, edit: Callable[[Element], object], *, timeout: float 
         _refuse_truncated_text(root)
         if _clear_probe_copies(host, before, root):
             continue
-        stay_constraint.keep_targets(before.root, root, now=host.wall_clock())
+        stay_constraint.keep_targets(before.root, root, now=node_clocks.read_latest(host))
         # A patch leads from one version to a later one; the manager of the CIB takes no other.
         root.set("epoch", str(int(version["epoch"] or 0) + 1))
         root.set("num_updates", "0")

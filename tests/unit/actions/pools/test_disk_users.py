@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.actions.pools.disk_users import find_users
+from kvmha.cluster.state import steady_clock
 from kvmha.errors import UserError
 from kvmha.policy import pool_users
 from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN
@@ -114,9 +115,19 @@ def test_what_cannot_be_read_may_name_any_disk(files, configured):
 def test_the_seven_days_are_over_only_by_every_clock():
     assert judge(FILE.replace(unused_since=0)) == UNUSED
     assert judge(FILE.replace(unused_since=5, made_at=NOW - 60)) == UNUSED
+    assert judge(FILE.replace(unused_since=NOW + 365 * 86_400)) == UNUSED
     assert judge(FILE, clocks=(NOW + 365 * 86_400, NOW - 1)) == KEPT
     assert judge(FILE.replace(unused_since=NOW, state=DELETING)) == DELETE
     assert judge(FILE.replace(state=DELETING), stored=definition(FILE.source)) == USED
+
+
+def test_the_seven_days_do_not_end_by_a_jump_of_the_clock():
+    host = FakeHost()
+    host.wall_clock = lambda: NOW - KEPT_S
+    steady_clock.note(host)
+    host.wall_clock = lambda: NOW
+    found = pool_users.combine({"n1": find_users(host, configuration(FILE))}, (), now=NOW)
+    assert pool_users.judge_disk(FILE, found) == KEPT
 
 
 def test_a_definition_that_is_stored_ends_the_seven_days_of_its_disks_alone():

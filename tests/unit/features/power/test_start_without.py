@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kvmha.actions.command_frame.frame import UnfinishedError
+from kvmha.alert import configuration_version
 from kvmha.cluster.state.cluster_source import BOOT_WAIT_FILE
 from kvmha.errors import UserError
 from kvmha.features.power import boot_wait, lone_replicas, shutdown
@@ -129,6 +130,8 @@ def booted(host):
     standby = dict.fromkeys(("n2", "n3"), {"standby": "on"})  # noqa: RUF024 (never changed)
     host.write(CIB_FILE, trials.cib(trials.device("bmc", BMC), attributes=standby))
     host.write(shutdown.MARK, "{}")
+    for node in ("n2", "n3"):
+        host.commands[ssh.argv(node, "env", "LC_ALL=C", "test", "-e", configuration_version.RAISED)] = (1, "", "")
     return host
 
 

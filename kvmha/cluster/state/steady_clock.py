@@ -1,0 +1,86 @@
+"""The time by which something is old enough to be deleted: one that no jump of a clock has brought forward.
+
+A clock that goes wrong and ahead, and one that was behind and is corrected, both jump forward. Such a jump is believed
+only when this node has run for as long as the thing is kept. A long time without power looks the same.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+
+from kvmha.host import Host
+from kvmha.record import Record, plain
+from kvmha.stored_json import from_plain
+from kvmha.tools.pacemaker import node_clocks
+
+FILE = "/var/lib/kvmha/clock.json"
+
+NOTED = "/run/kvmha/clock-noted"
+"""Exists once FILE is of this boot."""
+
+NOTE_S = 1800.0
+"""Seconds for which a note is new enough."""
+
+JUMP_S = 10.0
+
+REBOOT_S = 7200.0
+"""Between two boots, a gap up to this is the time since the last note, and the reboot."""
+
+MOST_JUMPS = 200
+
+
+class Jump(Record):
+    """A jump of the clock."""
+
+    seconds: float
+    """Negative if it went back."""
+    age_s: float = 0.0
+    """How long this node has run since."""
+
+
+class ClockNote(Record):
+    """This node's two clocks at one moment, and the jumps until then, the newest first."""
+
+    at: float
+    uptime_s: float
+    jumps: tuple[Jump, ...] = ()
+
+
+def read_earliest(host: Host, kept_s: float) -> float:
+    """Return the time for judging what is kept so long: that of the earliest node, and without the recent jumps."""
+    now = _advance(host, _read(host))
+    recent = (jump.seconds for jump in now.jumps if jump.age_s < kept_s)
+    behind = (-seconds for seconds in node_clocks.read_differences(host).values())
+    return now.at - max((0.0, *itertools.accumulate(recent), *behind))
+
+
+def note(host: Host) -> None:
+    """Note the clocks, so that a later jump shows, and the last one grows old. A failure only delays deletions."""
+    before = _read(host)
+    now = _advance(host, before)
+    has_jumped = any(jump.age_s == 0 for jump in now.jumps)
+    if before is None or has_jumped or not host.exists(NOTED) or now.uptime_s - before.uptime_s >= NOTE_S:
+        with contextlib.suppress(OSError):
+            host.write(FILE, json.dumps(plain(now)))
+            host.write(NOTED, "")
+
+
+def _advance(host: Host, before: ClockNote | None) -> ClockNote:
+    now = ClockNote(at=host.wall_clock(), uptime_s=host.now())
+    if before is None:
+        return now
+    # Over a reboot this is too little, and never too much.
+    run_s = now.uptime_s - before.uptime_s if now.uptime_s >= before.uptime_s else now.uptime_s
+    jumps = [jump.replace(age_s=jump.age_s + run_s) for jump in before.jumps]
+    seconds = now.at - before.at - run_s
+    if not -JUMP_S <= seconds <= (JUMP_S if host.exists(NOTED) else REBOOT_S):
+        jumps.insert(0, Jump(seconds=seconds))
+    return now.replace(jumps=tuple(jumps[:MOST_JUMPS]))
+
+
+def _read(host: Host) -> ClockNote | None:
+    with contextlib.suppress(OSError, ValueError):
+        return from_plain(ClockNote, json.loads(host.read(FILE)))
+    return None
