@@ -16,10 +16,13 @@ deletion:
   kvmha/features/snapshots/snapshot_timer.py: 3
 
 order:
+  kvmha/actions/admission/author.py: 1
   kvmha/alert/configuration_version.py: 1
   kvmha/features/site/double_run.py: 2
   kvmha/features/site/switch.py: 2
   kvmha/firmware/state.py: 2
+  kvmha/resources/virtual_domain/moved_disks.py: 2
+  kvmha/storage/disk_switch.py: 1
 
 end date:
   kvmha/features/power/leftovers.py: 1
@@ -66,7 +69,6 @@ interval:
   kvmha/resources/virtual_domain/guest_condition.py: 2
   kvmha/resources/virtual_domain/io_error.py: 1
   kvmha/resources/virtual_domain/migration_history.py: 1
-  kvmha/resources/virtual_domain/moved_disks.py: 2
   kvmha/resources/virtual_domain/restart_count.py: 1
   kvmha/resources/virtual_domain/service_check.py: 2
   kvmha/resources/virtual_domain/start_time.py: 1
@@ -76,7 +78,7 @@ interval:
   kvmha/tools/restic/repository.py: 1
 
 due:
-  handlers/has-work: 3
+  handlers/has-work: 4
   kvmha/actions/backup_store/cluster_records.py: 3
   kvmha/actions/pools/measurement.py: 2
   kvmha/actions/replication/verify.py: 1
@@ -117,7 +119,6 @@ due:
   packaging/systemd/kvmha-watch.timer: 1
 
 shown:
-  kvmha/actions/admission/author.py: 1
   kvmha/actions/backup_store/cluster_files.py: 1
   kvmha/actions/command_frame/claims.py: 1
   kvmha/actions/command_frame/frame.py: 4
@@ -184,5 +185,4 @@ shown:
   kvmha/features/update/rolling_update.py: 1
   kvmha/host.py: 1
   kvmha/ocf/tracing.py: 1
-  kvmha/storage/disk_switch.py: 1
   kvmha/trace/__init__.py: 1

@@ -382,7 +382,7 @@ no-order-in-migration:
 change-keeps-targets:
   harm: a command changes the configuration while the cluster migrates another guest, which is restarted elsewhere
   file: tools/pacemaker/cib/__init__.py
-  text: 'stay_constraint.keep_targets(before.root, root, now=host.wall_clock())'
+  text: 'stay_constraint.keep_targets(before.root, root, now=node_clocks.read_latest(host))'
   tests:
     - sim/test_changes_during_migrations.py::test_the_guest_keeps_its_target_and_is_not_restarted
 
@@ -2505,6 +2505,64 @@ cold-start-power-is-off:
   instead: 'if False:'
   tests:
     - unit/features/power/test_start_without.py::test_a_device_that_claims_success_is_asked_again
+
+# -------------------------------------------------------------------------------------------------------- clocks
+
+clock-outweighs-accepted-loss:
+  harm: a host whose data were given up returns, wins by its clock, and boots them
+  file: alert/configuration_version.py
+  text: 'version // ERA + accepts_loss'
+  instead: 'version // ERA'
+  tests:
+    - unit/alert/test_configuration_version.py::test_an_accepted_loss_wins_over_any_fencings_at_any_clock
+
+clock-outweighs-running-node:
+  harm: a booting host replaces the configuration of the one that runs the guests
+  file: alert/configuration_version.py
+  text: '_write_version(other, version + 1)'
+  instead: 'pass'
+  tests:
+    - unit/alert/test_configuration_version.py::test_a_booting_node_gives_way_only_to_one_that_has_gone_on_alone
+
+clock-jump-prunes-disk:
+  harm: pool prune deletes a disk at once after a jump of the clock
+  file: policy/pool_users.py
+  text: 'answer.at - answer.doubted_s'
+  instead: 'answer.at'
+  tests:
+    - unit/actions/pools/test_disk_users.py::test_the_seven_days_do_not_end_by_a_jump_of_the_clock
+
+clock-jump-prunes-backups:
+  harm: one backup after a jump of the clock pushes the recent ones out
+  file: features/backup/removal.py
+  text: 'steady_clock.read_earliest(host, max(settings.keep_within_s, DOUBT_S))'
+  instead: 'host.wall_clock()'
+  tests:
+    - unit/features/backup/test_removal.py::test_a_backup_after_a_jump_of_the_clock_replaces_none_for_three_days
+
+clock-behind-ages-backup:
+  harm: a new backup is removed as old, as its clock was behind
+  file: policy/stored_backups.py
+  text: '(dated, _raise_early_dates(dated, now))'
+  instead: '(dated,)'
+  tests:
+    - unit/policy/test_stored_backups.py::test_a_backup_by_a_clock_that_was_behind_is_not_old_and_displaces_none
+
+clock-behind-unmarks-disk:
+  harm: a guest starts from a disk that it has left while a clock was behind
+  file: storage/left_disks.py
+  text: 'max(after.changed_at, before.changed_at + 0.001)'
+  instead: 'after.changed_at'
+  tests:
+    - unit/storage/test_left_disks.py::test_a_disk_that_was_left_by_a_clock_that_is_behind_is_marked_too
+
+clock-behind-ends-rule:
+  harm: the constraint of a move or a restart has ended when it is written, and the command hangs
+  file: tools/pacemaker/node_clocks.py
+  text: ' + max(ahead, default=0.0)'
+  instead: ''
+  tests:
+    - unit/tools/pacemaker/test_node_clocks.py::test_both_nodes_know_a_wrong_clock_and_its_correction
 
 # -------------------------------------------------------------------------------------------- updates and drills
 
