@@ -27,6 +27,9 @@ TIMEOUT_S = 25.0
 PENDING_RC = 193
 """The exit code of a pending operation (PCMK_OCF_UNKNOWN)."""
 
+CANCELLED_STATUS = "1"
+"""Of a monitor that ends before a stop (PCMK_EXEC_CANCELLED). It comes with the exit code that was told already."""
+
 REASON_TIMEOUT_S = 4.0
 """Seconds for the cluster to record a result, which it does while the alert agent starts."""
 
@@ -69,6 +72,8 @@ def parse_event(environ: Mapping[str, str]) -> Alert | None:
         )
     if value("task") == "monitor" and value("interval") in ("", "0", "0s") and value("rc") in RUNNING_RCS:
         # A probe, as after pcs resource refresh: the resource runs unexpectedly, and nothing has failed.
+        return None
+    if value("status") == CANCELLED_STATUS:
         return None
     if kind == "resource" and value("rc") not in ("", value("target_rc"), str(PENDING_RC)):
         resource = value("rsc")

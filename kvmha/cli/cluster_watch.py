@@ -6,7 +6,7 @@ import argparse
 import os
 import sys
 
-from kvmha.features.reconcile import failed_migrations, run
+from kvmha.features.reconcile import leaving_node, run
 from kvmha.host import Host
 
 
@@ -18,7 +18,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     if args.stopping:
         # systemd sets none after a crash.
         if pid := os.environ.get("MAINPID"):
-            failed_migrations.follow_shutdown(host, int(pid), _say)
+            leaving_node.follow_shutdown(host, int(pid), _say)
         return 0
     errors = run.run_watch(host, _say)
     for error in errors:

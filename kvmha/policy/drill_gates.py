@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from kvmha.policy import backup_plan, failover, fencing_proof, level_proofs, placement, quorum
+from kvmha.policy import backup_plan, failover, fencing_levels, fencing_proof, level_proofs, placement, quorum
 from kvmha.policy.cluster_snapshot import REDUCED, ClusterSnapshot
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.record import Record
@@ -245,7 +245,7 @@ def _fencing_gate(snapshot: ClusterSnapshot, target: str, around: DrillContext) 
     now = around.now
     if not snapshot.is_fencing_on:
         return Gate(
-            name=FENCING, is_open=False, said="fencing is off", remedy=advise("pcs property set stonith-enabled=true")
+            name=FENCING, is_open=False, said="fencing is off", remedy=fencing_levels.advise_fencing_on(snapshot)
         )
     node = snapshot.node(target)
     levels = level_proofs.judge_node(snapshot, node) if node is not None else ()

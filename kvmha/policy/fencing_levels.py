@@ -14,6 +14,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from kvmha.policy import power_agents
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, NodeFenceDevice
 from kvmha.record import Record
+from kvmha.remedy import advise
+
+DEVICES_FIRST = "make a fence device for each node, then set stonith-enabled=true"
+"""With fencing on but no fence device, Pacemaker starts no resource any more."""
 
 WATCHDOG = "watchdog"
 """Pacemaker's name for a node's own watchdog in a level."""
@@ -293,6 +297,12 @@ def list_levels(snapshot: ClusterSnapshot, name: str) -> tuple[Level, ...]:
         return group_levels(node.fencing)
     number = node.watchdog_level or max((device.level for device in node.fencing), default=0) + 1
     return group_levels((*node.fencing, watchdog_device(number, snapshot.seconds("stonith-watchdog-timeout"))))
+
+
+def advise_fencing_on(snapshot: ClusterSnapshot) -> str:
+    """Return the remedy for fencing that is off."""
+    can_fence = all(predict_course(list_levels(snapshot, node.name)).level is not None for node in snapshot.members)
+    return advise("pcs property set stonith-enabled=true") if can_fence else DEVICES_FIRST
 
 
 def select_target(targets: Iterable[str], node: str, attributes: Mapping[str, str]) -> str | None:

@@ -46,6 +46,13 @@ TRUE_OF_ALL = {
 }
 """Warnings and notes about defaults that no layout has changed."""
 
+TRUE_OF_ONE = {
+    # Its second guest could migrate, and does not.
+    "guest-nodes": ["guest-immovable"],
+    # Its address stands before its guests.
+    "drbd-group": ["address-restarts-guest"],
+}
+
 DRBD_CONF = """resource r{number} {{
     net {{
         protocol C; verify-alg sha1; cram-hmac-alg sha256;
@@ -112,8 +119,7 @@ def list_protected(cib, nodes):
 @pytest.mark.in_turns
 def test_a_healthy_layout_raises_no_alarm(name, is_adopted, tmp_path, capsys):
     cib = settled(name, is_adopted)
-    # Its second guest could migrate, and does not.
-    expected = ["guest-immovable"] if name == "guest-nodes" else []
+    expected = TRUE_OF_ONE.get(name, [])
     for nodes in ((), report_nodes(name)):
         assert [each.rule for each in find_alarms(cib, nodes)] == expected
     assert list_protected(cib, report_nodes(name)) == GUESTS

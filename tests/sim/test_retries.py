@@ -6,9 +6,8 @@ import re
 
 import pytest
 
-from tests.sim import clusters, faults, invariants, pair, silence
+from tests.sim import clusters, faults, invariants, pair, repeated_faults, silence
 from tests.sim.guests import STOP
-from tests.sim.programs import PROGRAMS
 from tests.sim.tools.drbd import Drbd
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import HOST_BRIDGE, Links
@@ -105,15 +104,17 @@ def test_a_guest_that_crashes_while_its_share_is_away_starts_when_that_is_mounte
     assert "local-disk" not in world.kvmha("n1", "status --json").out
 
 
-def test_a_start_that_fails_for_no_visible_cause_gets_one_more_round():
+def test_a_start_that_fails_for_no_visible_cause_gets_one_more_round_and_then_single_attempts():
     world = stopped(clusters.three_nodes())
     world.on_step = lambda _process, name: name.startswith("libvirt") and ": create" in name
     fail_start(world)
-    world.sleep(100)
-    assert "start web1: 1" in world.story(100)
-    assert silence.listen(world, 200) == []
+    world.sleep(70)
+    assert world.story(200).count("n1: start web1: 1") == 3
+    world.events.clear()
+    world.sleep(240)
+    assert world.story(200).count("n1: start web1: 1") in (2, 3)
     world.on_step = None
-    world.kvmha("n1", "guest start web1", rc=0)
+    assert world.wait_until(lambda: "web1" in invariants.find_places(world), 120)
 
 
 def test_a_replica_starts_when_its_device_is_there():
@@ -133,19 +134,7 @@ def test_a_replica_starts_when_its_device_is_there():
     assert world.wait_until(lambda: "web1-vda" in node.part(Drbd).replicas, 60)
 
 
-def test_a_floating_ip_starts_when_its_link_is_there_and_has_a_carrier(monkeypatch):
-    """The simulation cannot run its agent, so a stand-in fails until then."""
-
-    def agent(process):
-        node = process.node
-        if process.argv[1] == "start":
-            if not node.part(Links).carriers.get("br7"):
-                return 1
-            started.add(node.name)
-        return 7 if process.argv[1] == "monitor" and node.name not in started else 0
-
-    started = set()
-    monkeypatch.setitem(PROGRAMS, "/usr/lib/ocf/resource.d/kvmha/FloatingIP", agent)
+def test_a_floating_ip_starts_when_its_link_is_there_and_has_a_carrier():
     world = clusters.three_nodes()
     assert world.run("n1", "cibadmin", "--create", "--scope", "resources", "--xml-text", ADDRESS).rc == 0
     world.sleep(60)
@@ -156,7 +145,7 @@ def test_a_floating_ip_starts_when_its_link_is_there_and_has_a_carrier(monkeypat
     world.sleep(45)
     assert "start vip" not in world.story()
     links.carriers["br7"] = True
-    assert world.wait_until(lambda: started, 60)
+    assert world.wait_until(lambda: repeated_faults.find_address(world), 60)
 
 
 def test_a_fence_device_starts_when_its_controller_answers_again():

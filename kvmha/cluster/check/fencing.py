@@ -38,9 +38,8 @@ def _check_fencing_off(facts: Facts) -> Iterator[RuleResult]:
             message="fencing is off: guests of an unresponsive node start elsewhere while they may still run there",
             chain=f"stonith-enabled={facts.property_('stonith-enabled')}",
             yaml="properties: leave stonith-enabled out",
-            # With fencing on but no fence device, Pacemaker starts no resource any more.
             commands=(set_property(facts, "stonith-enabled", "true"),) if can_fence else (),
-            by_hand=() if can_fence else ("make a fence device for each node, then set stonith-enabled=true",),
+            by_hand=() if can_fence else (fencing_levels.DEVICES_FIRST,),
         )
 
 

@@ -9,15 +9,19 @@ from kvmha.cluster.check.remedies import APPLY
 from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
-from kvmha.cluster.facts.ties import START
+from kvmha.cluster.facts.ties import ACTION_OF_ROLE, START, split_colocation
+from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.network_links import normalize_address
 from kvmha.remedy import advise
-from kvmha.tools.pacemaker.cib import parse_interval_ms
+from kvmha.tools.pacemaker.cib import Cib, Colocation, Resource, is_true, parse_interval_ms
 
 if TYPE_CHECKING:
     from kvmha.cluster.check.rule import RuleResult
 
 AREA = "addresses"
+
+BOOTH_AGENT = "ocf:pacemaker:booth-site"
+"""A guest needs it on any node, so its address can move without the guest."""
 
 
 def _check_same_address(facts: Facts) -> Iterator[RuleResult]:
@@ -74,6 +78,95 @@ def _is_ordered(facts: Facts, one: str, other: str) -> bool:
     return facts.ties.is_after((one, START), (other, START)) or facts.ties.is_after((other, START), (one, START))
 
 
+def _check_address_restarts(facts: Facts) -> Iterator[RuleResult]:
+    if facts.cib is None:
+        return
+    required = {guest.id: _list_required(facts, guest.id) for guest in facts.guests}
+    for address in facts.resources(ADDRESS_AGENTS):
+        if needing := [guest for guest, names in required.items() if address.id in names]:
+            yield Problem(
+                subject=address.id,
+                message=f"its failures restart {', '.join(needing)}",
+                chain=f"a group, a colocation or a mandatory order puts {address.id} before {needing[0]}",
+                by_hand=(f"tie {address.id} to {needing[0]} the other way round, and give it critical=false",),
+            )
+            continue
+        for tie in _list_influences(facts, facts.cib, address):
+            drawn = [guest.id for guest in facts.guests if _is_drawn(facts, tie, guest.resource)]
+            if not drawn:
+                continue
+            problem = Problem(
+                subject=address.id,
+                message=f"its failures move {', '.join(drawn)}, by a restart where no live migration is possible",
+                chain=f"{tie.id} has influence=true" if tie.influence else f"{tie.id}, without critical=false",
+            )
+            if tie.influence:
+                yield problem.replace(by_hand=(f"set influence=false in {tie.id}",))
+            else:
+                yield problem.replace(commands=(f"pcs resource meta {tie.resource} critical=false",))
+
+
+def _list_required(facts: Facts, guest: str) -> set[str]:
+    """Return what a guest stops without, through as many steps as it takes."""
+    booths = {resource.id for resource in facts.resources((BOOTH_AGENT,))}
+    required: set[str] = set()
+    waiting = [guest]
+    while waiting:
+        new = set(facts.ties.list_required(waiting.pop(), START)) - required - booths
+        required |= new
+        waiting += new
+    return required
+
+
+def _list_influences(facts: Facts, live: Cib, address: Resource) -> Iterator[Colocation]:
+    """Yield the colocations, also that of a group, by which an address has a say in where something else runs."""
+    ties = [pair for colocation in live.colocations for pair in split_colocation(colocation)]
+    group = live.resource(address.parent) if address.parent else None
+    if group is not None and group.kind == "group" and is_true(group.meta.get("collocated", "true")):
+        members = [member.id for member in group.children]
+        pairs = zip(members, members[1:])
+        ties += [
+            Colocation(id=f"group {group.id}", resource=later, with_resource=earlier, score="INFINITY")
+            for earlier, later in pairs
+            if later == address.id
+        ]
+    for tie in ties:
+        if address.id in facts.ties.list_primitives(tie.resource):
+            # A tag or a template stands for the address itself.
+            dependent = live.resource(tie.resource) or address
+            if is_true(tie.influence or live.effective(dependent).meta.get("critical", "true")):
+                yield tie.replace(resource=dependent.id)
+
+
+def _is_drawn(facts: Facts, tie: Colocation, guest: Resource) -> bool:
+    """Tell whether a guest has to go along when a colocation draws its primary to another node."""
+    stickiness = min(parse_score(guest.meta.get("resource-stickiness", "0")) or 0, INFINITY - 1)
+    if (parse_score(tie.score) or 0) <= stickiness:
+        return False
+    primaries = (
+        (name, ACTION_OF_ROLE.get(tie.with_role, START)) for name in facts.ties.list_primitives(tie.with_resource)
+    )
+    return any(facts.ties.count_instances(each) == 1 and facts.ties.is_beside(guest.id, each) for each in primaries)
+
+
+def _check_address_banned(facts: Facts) -> Iterator[RuleResult]:
+    if facts.cib is None:
+        return
+    locations = facts.cib.locations
+    bans = {(each.resource, each.node) for each in locations if each.node and parse_score(each.score) == -INFINITY}
+    for address in facts.resources(ADDRESS_AGENTS):
+        for guest in sorted(facts.ties.list_beside(address.id) & {guest.id for guest in facts.guests}):
+            nodes = [node for node in facts.node_names if (address.id, node) in bans and (guest, node) not in bans]
+            if nodes:
+                yield Problem(
+                    subject=address.id,
+                    message=f"stops when {guest} moves to {', '.join(nodes)}",
+                    chain=f"{address.id} is banned from {', '.join(nodes)}, and {guest} is not",
+                    yaml=f"the same nodes for {guest} and {address.id}; " + APPLY,
+                    by_hand=(f"ban {guest} from {', '.join(nodes)} too, or lift the ban of {address.id}",),
+                )
+
+
 def _check_address_unwatched(facts: Facts) -> Iterator[RuleResult]:
     for resource in facts.resources(ADDRESS_AGENTS):
         monitors = [op for op in resource.operations if op.name == "monitor" and parse_interval_ms(op.interval)]
@@ -113,6 +206,24 @@ RULES = (
         find=_check_address_order,
         looks_at="That a floating IP starts after the guest that it follows.",
         why="A colocation alone sets no order.",
+    ),
+    Rule(
+        id="address-restarts-guest",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_address_restarts,
+        looks_at="Groups, colocations and orders by which a floating IP moves or stops a guest.",
+        why="A healthy guest would pay for the failures of an address.",
+    ),
+    Rule(
+        id="address-banned",
+        severity=WARNING,
+        area=AREA,
+        needs=(CIB,),
+        find=_check_address_banned,
+        looks_at="The nodes of a floating IP against those of the guest that it follows.",
+        why="A running guest moves without regard to its address.",
     ),
     Rule(
         id="address-unwatched",

@@ -18,13 +18,12 @@ from collections.abc import Callable
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source, predict_departure
 from kvmha.cluster.facts import Facts
-from kvmha.errors import UserError
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile import blocked_monitors, causes
 from kvmha.features.reconcile.dead_moves import is_claimed
 from kvmha.features.reconcile.paused_sources import is_paused_for_migration
 from kvmha.features.reconcile.retries import Retries
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE
 from kvmha.tools.libvirt import LibvirtError
@@ -34,30 +33,19 @@ from kvmha.tools.pacemaker.cib import Element, move_constraint, node_status, sta
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.tools.qemu import qemu_process
 
-SHUTDOWN_INTERVAL_S = 15.0
-
 
 def free_guests(context: MigrationContext, facts: Facts, retries: Retries, say: Callable[[str], None]) -> bool:
     """Do this node's part; tell whether no guest is blocked anywhere. Raises CommandError, UserError, OSError."""
     blocked = _find_blocked(context)
     leaving = {node.name for node in context.status.nodes if node.is_shutting_down}
     if leaving.intersection(blocked.values()):
-        _shut_down(MigrationContext(context.host), say)
+        lift_blocks(MigrationContext(context.host), say)
     for name, source in blocked.items():
         retries.keep(f"migration of {name}")
         if not is_claimed(context, name) and source == context.here and source not in leaving:
             with contextlib.suppress(HeldError):
                 _free(MigrationContext(context.host), facts, name, retries, say)
     return not blocked
-
-
-def follow_shutdown(host: Host, pid: int, say: Callable[[str], None]) -> None:
-    """Lift the blocks that hold up a shutdown, until Pacemaker's process has ended. All timers may have stopped."""
-    while all(host.cmdline(pid) for _ in host.poll(SHUTDOWN_INTERVAL_S, 0.5)):
-        with contextlib.suppress(CommandError, UserError):
-            context = MigrationContext(host)
-            if context.status.has_majority:
-                _shut_down(context, say)
 
 
 def _find_blocked(context: MigrationContext) -> dict[str, str]:
@@ -68,8 +56,8 @@ def _find_blocked(context: MigrationContext) -> dict[str, str]:
     return {name: node for name, node in sources.items() if node and consent.may_act(live, context.status, name)}
 
 
-def _shut_down(context: MigrationContext, say: Callable[[str], None]) -> None:
-    """Lift the blocks on the nodes that shut down."""
+def lift_blocks(context: MigrationContext, say: Callable[[str], None]) -> None:
+    """Lift the blocks on the nodes that shut down. Raises CommandError, UserError."""
     leaving = {node.name for node in context.status.nodes if node.is_shutting_down}
     sources = {name: source for name, source in _find_blocked(context).items() if source in leaving}
     if not sources:

@@ -1,4 +1,4 @@
-"""Have the cluster forget a start that has failed on this node, when its cause is over.
+"""Have the cluster try again what has failed on this node: a start, or so many monitors that it has given up.
 
 Invariant: that disturbs nothing that runs.
 """
@@ -11,19 +11,26 @@ from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile import causes
 from kvmha.features.reconcile.retries import Retries
+from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import Document, Resource, node_status, simulated_events, target_role
+from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
 TIMEOUT_S = 30.0
 
+AGAIN_S = 70.0
+"""With a turn of the timer before and after it, the next attempt comes within two minutes."""
+
+RETRIED = ("start", "monitor", "promote")
+
 
 def retry_starts(context: MigrationContext, facts: Facts, retries: Retries) -> bool:
-    """Do that; tell whether no start has failed here. Raises CommandError, OSError."""
+    """Do that; tell whether no failure keeps anything from this node. Raises CommandError, OSError."""
     host = context.host
     failed = _list_failed(context.document, context.status, context.here)
-    due = [each for each in failed if retries.is_due(f"start of {each.id}", _find_cause(context, facts, each))]
+    due = [each for each in failed if retries.is_due(_name_start(each), _find_cause(context, facts, each), AGAIN_S)]
     if not due:
         return not failed
     # The look at the causes may have taken long.
@@ -34,29 +41,71 @@ def retry_starts(context: MigrationContext, facts: Facts, retries: Retries) -> b
         return False
     for resource in due:
         if resource in still_failed and resource.id not in claimed and not _would_disturb(context, live, resource.id):
-            retries.note_attempt(f"start of {resource.id}")
-            crm_resource.refresh(host, resource.id, node=context.here, timeout=TIMEOUT_S, is_alone=True)
+            _retry(context, live, resource, retries)
     return False
 
 
-def _list_failed(live: Document, status: ClusterStatus, here: str) -> list[Resource]:
-    """Return the resources that are wanted, have failed to start here, and are stopped here.
+def _name_start(resource: Resource) -> str:
+    return f"start of {resource.id}"
 
-    A fence device is stopped by one failed monitor too.
+
+def _retry(context: MigrationContext, live: Document, resource: Resource, retries: Retries) -> None:
+    """Have the failures forgotten; or allow one more, where that would only bring a whole round of new ones."""
+    host = context.host
+    counts = _read_counts(live, context.here, resource)
+    has_run = _read_failures(live, context.here)[resource.id] != "start"
+    is_likely_to_fail = has_run or retries.was_tried(_name_start(resource))
+    threshold = _read_threshold(resource)
+    retries.note_attempt(_name_start(resource))
+    if not (is_likely_to_fail and 1 < threshold <= sum(counts.values())):
+        crm_resource.refresh(host, resource.id, node=context.here, timeout=TIMEOUT_S, is_alone=True)
+        return
+    # Pacemaker adds up the counts of all operations.
+    *others, highest = sorted(counts, key=counts.__getitem__)
+    for name, value in {**dict.fromkeys(others, ""), highest: str(threshold - 1)}.items():
+        Attribute("--node", context.here, "--name", name, "--lifetime", "reboot").write(host, value, timeout=TIMEOUT_S)
+
+
+def _list_failed(live: Document, status: ClusterStatus, here: str) -> list[Resource]:
+    """Return the resources that are wanted, are stopped here, and may be kept from this node by their failures.
+
+    One that has recovered on another node, and is still allowed here, keeps the record of its failure.
     """
     node = status.node(here)
     if node is None or not node.takes_guests:
         return []
-    devices = {each.id for each in live.records.primitives() if each.is_fence_device}
-    failures = (each for each in node_status.failed_operations(live.root) if each.node == here)
-    names = {each.resource for each in failures if each.operation == "start" or each.resource in devices}
-    names -= {each.name.partition(":")[0] for each in status.resources if here in each.nodes}
-    resources = (live.records.effective(each) for each in live.records.primitives() if each.id in names)
-    return [
-        each
-        for each in resources
-        if not target_role.is_stopped(live.records, each) and consent.may_act(live, status, each.id)
-    ]
+    failures = _read_failures(live, here)
+    failed = []
+    for resource in (live.records.effective(each) for each in live.records.primitives() if each.id in failures):
+        places = [each.nodes for each in status.resources if each.name.partition(":")[0] == resource.id]
+        if any(here in nodes for nodes in places) or target_role.is_stopped(live.records, resource):
+            continue
+        # Its administrator wants to look at it first.
+        if any(op.name == failures[resource.id] and op.on_fail == "stop" for op in resource.operations):
+            continue
+        is_barred = sum(_read_counts(live, here, resource).values()) >= _read_threshold(resource)
+        # A clone has a place for each instance.
+        is_missing = not all(places)
+        is_kept_out = is_barred or is_missing or failures[resource.id] == "start" or resource.is_fence_device
+        if is_kept_out and consent.may_act(live, status, resource.id):
+            failed.append(resource)
+    return failed
+
+
+def _read_failures(live: Document, node: str) -> dict[str, str]:
+    """Return by resource the operation that has failed last on a node, if a new start may end that failure."""
+    failures = node_status.failed_operations(live.root)
+    return {each.resource: each.operation for each in failures if each.node == node and each.operation in RETRIED}
+
+
+def _read_counts(live: Document, node: str, resource: Resource) -> dict[str, int]:
+    attributes = node_status.transient_attributes(live.root).get(node, {})
+    prefix = f"fail-count-{resource.id}#"
+    return {name: parse_score(count) or 0 for name, count in attributes.items() if name.startswith(prefix)}
+
+
+def _read_threshold(resource: Resource) -> int:
+    return parse_score(resource.meta.get("migration-threshold", "")) or INFINITY
 
 
 def _find_cause(context: MigrationContext, facts: Facts, resource: Resource) -> str:

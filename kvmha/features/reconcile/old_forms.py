@@ -1,4 +1,4 @@
-"""The one migration of the configuration: what releases up to 0.2.0 wrote gets today's form.
+"""The one migration of the configuration: what earlier releases wrote gets today's form.
 
 No other module knows these forms. The cluster runs with them as it always has, so this may wait for a quiet moment, or
 for the end of a maintenance. It is no change by hand, and restarts nothing.
@@ -13,9 +13,11 @@ import zlib
 from collections.abc import Callable
 
 from kvmha.actions.guest_config.guest_store import read_description
+from kvmha.cluster.description.configuration.resources import FOLLOWER_META, follower_colocation
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, consent
+from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT
 from kvmha.tools.pacemaker.cib import Element, Order, applied_digests, editor, guest_order
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
@@ -37,7 +39,7 @@ Edit = Callable[[Element], None]
 
 def migrate_old_forms(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Rewrite those of managed guests; tell whether nothing had to wait. Raises CommandError, UserError."""
-    edits = {**_plan_orders(context), **_plan_probes(context)}
+    edits = {**_plan_orders(context), **_plan_probes(context), **_plan_addresses(context)}
     if not edits:
         return True
 
@@ -94,6 +96,26 @@ def _split_order(old: Order, root: Element) -> None:
     # An order of kvmha guest set has no digest.
     if old.id in applied_digests.read(before):
         applied_digests.follow(root, before, (old.id, name))
+
+
+def _plan_addresses(context: MigrationContext) -> dict[str, Edit]:
+    """Return the edits for the field ``follows`` without FOLLOWER_META, where a failing address moved its guest."""
+    edits: dict[str, Edit] = {}
+    for tie in context.cib.colocations:
+        address = context.cib.resource(tie.resource)
+        if address is None or address.agent != ADDRESS_AGENT or FOLLOWER_META.keys() <= address.meta.keys():
+            continue
+        if tie == follower_colocation(address.id, tie.with_resource) and _may_act(context, address.id):
+            line = f"{address.id}: its failures no longer move {tie.with_resource}"
+            edits[line] = functools.partial(_set_follower_meta, address.id)
+    return edits
+
+
+def _set_follower_meta(address: str, root: Element) -> None:
+    before = cib.read_records(root)
+    for name, value in FOLLOWER_META.items():
+        editor.set_value(root, editor.require_element(root, address), "meta_attributes", name, value)
+    applied_digests.follow(root, before, (address,), only=[f"meta.{name}" for name in FOLLOWER_META])
 
 
 def _plan_probes(context: MigrationContext) -> dict[str, Edit]:

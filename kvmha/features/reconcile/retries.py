@@ -1,6 +1,7 @@
 """When something that has failed is tried again: starts, migrations and fencings all ask here.
 
-Never while this node sees a cause, and at once when that is over. If it sees none: after PATIENCE_S, and then hourly.
+Never while this node sees a cause, and at once when that is over. If it sees none: after PATIENCE_S, and then
+after a pause. That counts from the next failure, so that slow attempts leave the cluster time for other decisions.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from kvmha.host import Host
 from kvmha.ocf import state_file
 
 STATE_FILE = "retries"
-"""For each failure its ``cause``, or the time from which it is ``due``."""
+"""For each failure its ``cause``, or the time from which it is ``due`` and whether it was ``tried``."""
 
 PATIENCE_S = 20.0
 AGAIN_S = 3600.0
@@ -31,7 +32,7 @@ class Retries:
         """Take note that a failure has not ended."""
         self._seen.add(subject)
 
-    def is_due(self, subject: str, cause: str) -> bool:
+    def is_due(self, subject: str, cause: str, again_s: float = AGAIN_S) -> bool:
         """Tell whether to try again now; ``cause`` is what would make that fail, if anything. Raises OSError."""
         self.keep(subject)
         noted = state_file.read(self._host, STATE_FILE, subject)
@@ -40,14 +41,19 @@ class Retries:
             self._say(f"{subject}: is tried again when this is over: {cause}")
         if cause:
             return False
-        if not noted:
-            self._postpone(subject, PATIENCE_S)
+        if not noted.keys() & {"cause", "due"}:
+            due = self._host.now() + (again_s if "tried" in noted else PATIENCE_S)
+            state_file.write(self._host, STATE_FILE, subject, {**noted, "due": f"{due:.0f}"})
             return False
         return self._host.now() >= float(noted.get("due", "0"))
 
+    def was_tried(self, subject: str) -> bool:
+        """Tell whether an attempt has failed, and no cause was seen since."""
+        return "tried" in state_file.read(self._host, STATE_FILE, subject)
+
     def note_attempt(self, subject: str) -> None:
         """Take note before an attempt, so that none is repeated without end. Raises OSError."""
-        self._postpone(subject, AGAIN_S)
+        state_file.write(self._host, STATE_FILE, subject, {"tried": "yes"})
         self._say_attempt(f"{subject}: trying again")
 
     def list_ended(self) -> list[str]:
@@ -60,6 +66,3 @@ class Retries:
         for subject in self.list_ended():
             with contextlib.suppress(OSError):
                 state_file.remove(self._host, STATE_FILE, subject)
-
-    def _postpone(self, subject: str, seconds: float) -> None:
-        state_file.write(self._host, STATE_FILE, subject, {"due": f"{self._host.now() + seconds:.0f}"})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.policy import (
     drill_gates,
+    fencing_levels,
     fencing_proof,
     level_proofs,
     stopped_resources,
@@ -28,7 +29,7 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") 
     """Say what keeps a node from being fenced, or else how that is proven; the remedy is read on ``here``."""
     point = ProtectionPoint(name="fencing", level=BAD, said="off: a guest of a lost node may run twice")
     if not snapshot.is_fencing_on:
-        return point.replace(remedy=advise("pcs property set stonith-enabled=true"))
+        return point.replace(remedy=fencing_levels.advise_fencing_on(snapshot))
     disabled = [device.name for device in snapshot.resources if device.kind == FENCING and not device.is_wanted]
     enable = advise(("pcs", "stonith", "enable", *disabled)) if disabled else ""
     bare = ", ".join(node.name for node in snapshot.members if not node.fencing and not node.has_watchdog_fencing)

@@ -136,6 +136,9 @@ def _judge_guest(
         if outlook is not None
         else None
     )
+    if not snapshot.is_fencing_on and outlook is not None and outlook.acting:
+        message = "it would start elsewhere, and may then run twice: fencing is off"
+        return status.replace(is_within=False if guest.limit_s is not None else None, said=message)
     if fencing is None or fencing.fails:
         why = "without quorum" if outlook is not None and not outlook.acting else "its node cannot be fenced"
         return status.replace(is_within=False if guest.limit_s is not None else None, said=f"{NOT_BACK}: {why}")

@@ -55,6 +55,15 @@ def test_an_alert_has_the_reason_of_its_own_event(mocker, rc, answer, sentences)
     assert [call.args[1].sentence for call in send.call_args_list] == sentences
 
 
+@pytest.mark.parametrize(
+    ("status", "is_told"), [(0, True), (1, False), (2, True)], ids=["done", "cancelled", "timeout"]
+)
+def test_a_failed_monitor_is_not_told_again_when_it_is_cancelled(status, is_told):
+    event = f"kind=resource node=n1 rsc=vip task=monitor interval=10000 rc=7 target_rc=0 status={status}"
+    environ = dict(f"CRM_alert_{pair}".split("=") for pair in event.split())
+    assert (pacemaker_alert.parse_event(environ) is not None) == is_told
+
+
 WITHOUT_SITE = """\
 import sys, types
 sys.path.insert(0, sys.argv[1])

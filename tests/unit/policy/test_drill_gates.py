@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from kvmha.policy import drill_gates
+from kvmha.policy import drill_gates, fencing_levels, protection
 from kvmha.policy.cluster_snapshot import REPLICA, FailedOperation, ReplicaScore, Resource
 from kvmha.policy.drill_gates import (
     BACKUP,
@@ -197,3 +197,14 @@ def test_the_remedy_names_whose_memory_is_missing(snapshot, named):
 def test_a_node_that_answers_too_late_needs_no_new_key():
     gates = judged(WHOLE, unreached={"n2": "Connection to 10.77.0.12 port 22 timed out"})
     assert gates[-1].remedy == "check its load and its network, and try again"
+
+
+@pytest.mark.parametrize("bare", [0, 1, 3])
+def test_fencing_is_only_switched_on_when_each_node_has_a_device(bare):
+    nodes = tuple(node.replace(fencing=()) if number < bare else node for number, node in enumerate(WHOLE.nodes))
+    off = WHOLE.replace(nodes=nodes, properties={"stonith-enabled": "false"})
+    status = protection.judge_protection(off, now=NOW)
+    gates = judged(off)
+    remedies = {each.remedy for each in (*gates, *status.points) if each.name == FENCING}
+    assert remedies == {fencing_levels.DEVICES_FIRST if bare else "pcs property set stonith-enabled=true"}
+    assert all("may then run twice" in guest.said and guest.usual_s is None for guest in status.guests)

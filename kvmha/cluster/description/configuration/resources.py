@@ -50,6 +50,12 @@ MONITOR_INTERVAL = "10s"
 
 UNLOCKED_FIRST = "guests-without-locks-first"
 
+FOLLOWER_META = {"critical": "false"}
+"""Of an address that follows a guest: where it fails it stops, and does not take the running guest to another node.
+
+That is the default of influence in its colocations, which crmsh cannot write and schemas before 3.7 do not have.
+"""
+
 
 def operation(name: str, timeout: int, interval: str = "0s", **options: str) -> Operation:
     """Return an operation with a timeout in seconds."""
@@ -349,21 +355,24 @@ def floating_ip_parts(description: ClusterDescription) -> Iterator[Part]:
             "nic": floating.nic,
             **floating.options,
         }
+        primitive = _floating_ip_primitive(floating.name, params)
         follows: tuple[Constraint, ...] = ()
         if floating.follows is not None:
             name = floating.name
             guest = floating.follows
-            follows = (
-                Colocation(id=f"{name}-with-{guest}", resource=name, with_resource=guest, score="INFINITY"),
-                _start_order(f"{guest}-then-{name}", first=guest, then=name),
-            )
+            primitive = primitive.replace(meta=FOLLOWER_META)
+            follows = (follower_colocation(name, guest), _start_order(f"{guest}-then-{name}", first=guest, then=name))
         constraints = (
             *_node_constraints(floating, description),
             *follows,
             *_ticket_constraints(floating.name, floating.ticket, description),
         )
-        primitive = _floating_ip_primitive(floating.name, params)
         yield Part(title=f"floating IP {floating.name}", primitive=primitive, constraints=constraints)
+
+
+def follower_colocation(address: str, guest: str) -> Colocation:
+    """Return what keeps an address on the node of its guest."""
+    return Colocation(id=f"{address}-with-{guest}", resource=address, with_resource=guest, score="INFINITY")
 
 
 def _floating_ip_primitive(name: str, params: dict[str, str]) -> Resource:

@@ -436,6 +436,18 @@ BREAKS = {
         None,
         (),
     ),
+    "address-restarts-guest": (
+        "three",
+        cib('name="critical" value="false"', 'name="critical" value="true"'),
+        None,
+        (),
+    ),
+    "address-banned": (
+        "three",
+        cib("<constraints>", '<constraints><rsc_location id="ban" rsc="vip" node="n3" score="-INFINITY"/>'),
+        cib("<constraints>", '<constraints><rsc_location id="ban" rsc="vip" node="n3" score="100"/>'),
+        (),
+    ),
     "address-unwatched": (
         "three",
         cib('id="vip-monitor" name="monitor" interval="10s"', 'id="vip-monitor" name="monitor" interval="0"'),

@@ -115,6 +115,9 @@
           <nvpair id="vip-ip" name="ip" value="10.77.0.100"/>
           <nvpair id="vip-cidr_netmask" name="cidr_netmask" value="24"/>
         </instance_attributes>
+        <meta_attributes id="vip-meta_attributes">
+          <nvpair id="vip-critical" name="critical" value="false"/>
+        </meta_attributes>
         <operations>
           <op id="vip-start" name="start" interval="0s" timeout="20s"/>
           <op id="vip-stop" name="stop" interval="0s" timeout="20s"/>
