@@ -1078,6 +1078,35 @@ change-disturbs-others:
   tests:
     - unit/cli/test_guest_change.py::test_a_size_that_would_interrupt_the_running_guest_needs_override
 
+address-not-critical:
+  harm: an address that somebody removes three times moves or restarts its healthy guest
+  file: cluster/description/configuration/resources.py
+  text: 'primitive = primitive.replace(meta=FOLLOWER_META)'
+  instead: 'pass'
+  tests:
+    - contract/test_address_ties.py::test_an_address_of_cluster_yaml_is_not_critical
+
+retry-disturbs-nothing:
+  harm: the watch forgets a failure, and so draws a healthy guest back to the node on which it has crashed
+  file: features/reconcile/failed_starts.py
+  text: ' and not _would_disturb(context, live, resource.id)'
+  tests:
+    - sim/test_repeated_faults.py::test_no_failure_is_forgotten_if_that_would_draw_the_running_guest_back
+
+leaving-node-keeps-needed-replica:
+  harm: a node that reboots takes the only current replica from a guest in maintenance
+  file: features/reconcile/leaving_node.py
+  text: ' or any(peer.role == PRIMARY and not peer.is_up_to_date for peer in replica.peers)'
+  tests:
+    - unit/features/reconcile/test_leaving_node.py::test_a_replica_is_needed_if_it_is_promoted_or_a_promoted_peer_reads_from_it
+
+fence-devices-before-fencing:
+  harm: status advises to switch fencing on without a device, and Pacemaker then recovers nothing
+  file: policy/fencing_levels.py
+  text: ' if can_fence else DEVICES_FIRST'
+  tests:
+    - unit/policy/test_drill_gates.py::test_fencing_is_only_switched_on_when_each_node_has_a_device
+
 old-form-restart:
   harm: the watch restarts a guest by giving its probe today's form
   file: features/reconcile/old_forms.py
