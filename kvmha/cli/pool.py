@@ -98,15 +98,21 @@ def prune(args: argparse.Namespace, host: Host) -> int:
 
 
 def repair(args: argparse.Namespace, host: Host) -> int:
-    """Give a node the replicas that it lacks."""
+    """Give a node the replicas that it lacks, also on a new device."""
     from kvmha.actions.pools.live_pools import open_pools
     from kvmha.actions.pools.repair import repair_node
+    from kvmha.features.apply.disk_replacement import replace_disk
 
+    if args.pool is not None and args.device is None:
+        raise UserError("--pool: only with --device (leave it out)")
     report = output.start_report(args)
     pools = open_pools(host, report.step)
     if pools.status.node(args.node) is None:
         raise no_such("node", args.node, (node.name for node in pools.status.nodes))
-    done = repair_node(pools, args.node, is_dry_run=args.dry_run)
+    if args.device is None:
+        done = repair_node(pools, args.node, is_dry_run=args.dry_run)
+    else:
+        done = replace_disk(pools, args.node, args.device, pool=args.pool or "", is_dry_run=args.dry_run)
     if not (done.disks or done.waiting or done.problems):
         report.step(f"{args.node}: lacks no replica")
     code = _report(done.problems)

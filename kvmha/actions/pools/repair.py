@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users, drbd_resources, new_replica, replica_bans
@@ -41,12 +41,14 @@ class Repair(Record):
     problems: tuple[str, ...]
 
 
-def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_background: bool = False) -> Repair:
+def repair_node(
+    pools: ClusterPools, node: str, *, only: Collection[str] = (), is_dry_run: bool = False, is_background: bool = False
+) -> Repair:
     """Make the replicas that a node lacks and has room for. Raises UserError, CommandError.
 
     DRBD copies their data once the cluster runs there. The data of a replica that the node has are never touched. In
     the background only banned replicas are made: of any other, a person has to say that it is lost. There, a pool or a
-    disk that fails holds up no other.
+    disk that fails holds up no other. ``only`` names the pools, if not all are meant.
     """
     nodes = [each.name for each in pools.described.nodes] if pools.described else []
     if pools.names and node not in nodes:
@@ -56,12 +58,12 @@ def repair_node(pools: ClusterPools, node: str, *, is_dry_run: bool = False, is_
     ) as operation:
         errors: list[str] | None = [] if is_background else None
         try:
-            storages = [pools.storage(name) for name in pools.names]
+            storages = [pools.storage(name) for name in only or pools.names]
             repairs = []
             for each in (each for each in storages if isinstance(each, DrbdStorage)):
                 with _noting(errors):
                     repairs.append(_PoolRepair(pools, each, node, is_background=is_background))
-            leftovers = _list_leftovers(pools, node)
+            leftovers = [disk for disk in _list_leftovers(pools, node) if not only or disk.pool in only]
             is_idle = is_background and not (leftovers or any(each.list_names(MAKE) for each in repairs))
             if not is_idle and operation.proceed():
                 for disk in leftovers:
@@ -135,7 +137,12 @@ class _PoolRepair:
                     raise UserError(f"pool {storage.pool.name}: " + lack)
                 self._plan()
             except CommandError as error:
-                raise UserError(f"pool {storage.pool.name}: {error}") from None
+                remedy = advise(
+                    f"kvmha pool repair {node} --device DEVICE",
+                    condition=f"if the disk of {node} is dead, run",
+                    blanks=["DEVICE"],
+                )
+                raise UserError(f"pool {storage.pool.name}: {error}", remedy) from None
 
     def list_names(self, verdict: RepairVerdict) -> list[str]:
         """Return the disks with a verdict, in the order of the plan."""

@@ -53,6 +53,15 @@ def add(subparsers: Any) -> None:
         "same command continues; 2: bad input, or refused.",
     )
     repair.add_argument("node", metavar="NODE", help="the node's name")
+    repair.add_argument(
+        "--device",
+        metavar="DEVICE",
+        help="an empty disk on that node, in the place of a dead one: remove what is left of the dead volume group, "
+        "and make it there",
+    )
+    repair.add_argument(
+        "--pool", metavar="POOL", help="with --device, the pool that gets it, if several disks are dead"
+    )
     repair.set_defaults(handler=_repair)
     for verb in (prune, repair):
         add_change_options(verb)

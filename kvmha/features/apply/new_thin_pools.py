@@ -129,6 +129,10 @@ class NewPool(Record):
     device: str
     """The kernel's name of that path; empty if the volume group is there."""
     size: int
+    share: float = 1.0
+    """Of the device, where the volume group has several pools."""
+    is_first: bool = True
+    """The volume group is made with it."""
 
 
 class PoolFinding(Record):
@@ -168,16 +172,23 @@ def _inspect_pool(shell: RootShell, pool: Pool, node: str) -> PoolFinding:
         return PoolFinding(layout=thin_pools.query_layouts(host, group).get(name))
     if not path or (found and found.tags != (UNFINISHED_TAG,)):
         return PoolFinding(problem=f"no such thin pool: {name} ({thin_pools.format_remedy(host, name)})")
-    new = NewPool(node=node, thin_pool=name, path=path, device="", size=found.free if found else 0)
-    if found:
-        sector = shell.run(node, 'blockdev --getss "$1"', path).split()[-1]
-    else:
-        answer = shell.run(node, f'{INSPECT}inspect "$1"', path).splitlines()[-1]
-        if not answer.startswith("empty "):
-            remedy = "name an empty device in cluster.yaml; docs/disks.md has how to erase one"
-            return PoolFinding(problem=f"{path} {answer} ({remedy})")
-        _, size, sector, device = answer.split(" ", 3)
-        new = new.replace(device=device, size=int(size))
+    if not found:
+        return inspect_device(shell, node, name, path, where=" in cluster.yaml")
+    sector = shell.run(node, 'blockdev --getss "$1"', path).split()[-1]
+    return _plan_pool(NewPool(node=node, thin_pool=name, path=path, device="", size=found.free), sector)
+
+
+def inspect_device(shell: RootShell, node: str, thin_pool: str, path: str, *, where: str = "") -> PoolFinding:
+    """Return the pool that an empty device would get; ``where`` another one is named. Raises ApplyError."""
+    answer = shell.run(node, f'{INSPECT}inspect "$1"', path).splitlines()[-1]
+    if not answer.startswith("empty "):
+        remedy = f"name an empty device{where}; docs/disks.md has how to erase one"
+        return PoolFinding(problem=f"{path} {answer} ({remedy})")
+    _, size, sector, device = answer.split(" ", 3)
+    return _plan_pool(NewPool(node=node, thin_pool=thin_pool, path=path, device=device, size=int(size)), sector)
+
+
+def _plan_pool(new: NewPool, sector: str) -> PoolFinding:
     chunk, _metadata = thin_layout.choose_sizes(new.size)
     return PoolFinding(layout=ThinLayout(chunk_size=chunk, sector_size=int(sector)), new=new)
 
@@ -191,15 +202,20 @@ def find_sector_error(findings: Mapping[str, PoolFinding]) -> str:
 
 def describe(new: NewPool) -> str:
     """Return the step that makes a pool."""
-    chunk, metadata = map(format_bytes, thin_layout.choose_sizes(new.size))
+    size = int(new.size * new.share)
+    chunk, metadata = map(format_bytes, thin_layout.choose_sizes(size))
+    part = "all" if new.share == 1 else f"{100 * new.share:.0f} %"
     where = new.path if new.device in ("", new.path) else f"{new.path} ({new.device})"
-    sizes = f"{format_bytes(new.size)}, chunks of {chunk}, {metadata} of metadata"
-    return f"make the thin pool {new.thin_pool} on {new.node}, from all of {where}: {sizes}"
+    sizes = f"{format_bytes(size)}, chunks of {chunk}, {metadata} of metadata"
+    return f"make the thin pool {new.thin_pool} on {new.node}, from {part} of {where}: {sizes}"
 
 
 def make_pool(shell: RootShell, new: NewPool) -> list[str]:
     """Make a pool, with LVM's profile and filter, and return warnings. Raises ApplyError."""
-    argv = thin_pools.create_argv(new.thin_pool, new.size)
+    argv = thin_pools.create_argv(new.thin_pool, new.size, new.share)
+    if not new.is_first:
+        shell.run(new.node, 'exec "$@"', *lvm.UNDISTURBED, *argv, "--metadataprofile", PROFILE)
+        return []
     lines = shell.run(new.node, MAKE, new.path, new.thin_pool.partition("/")[0], *argv).splitlines()
     remedy = f"add {FILTER} to it, or the host may activate the volume groups of guests"
     return [f"{new.node}: {line.partition(' ')[2]} ({remedy})" for line in lines if line.startswith("warning ")]

@@ -113,16 +113,19 @@ def _query_rows(host: Host, argv: tuple[str, ...], kind: str) -> list[dict[str, 
         raise CommandError(argv, f"printed no list: {error}") from None
 
 
-def create_argv(name: str, free: int) -> tuple[str, ...]:
-    """Return the command that makes a pool, such as vg0/pool, in a volume group with so many free bytes."""
+def create_argv(name: str, free: int, share: float = 1.0) -> tuple[str, ...]:
+    """Return the command that makes a pool, such as vg0/pool, in a volume group with so many free bytes.
+
+    Where several pools are made in an empty group, each gets its ``share``.
+    """
     (group, _, own_name) = name.partition("/")
-    (chunk, metadata) = thin_layout.choose_sizes(free)
+    (chunk, metadata) = thin_layout.choose_sizes(int(free * share))
     return (
         "lvcreate",
         "--type",
         "thin-pool",
         "--extents",
-        "90%FREE",
+        "90%FREE" if share == 1 else f"{max(int(90 * share), 1)}%VG",
         "--chunksize",
         f"{chunk >> 10}k",
         "--poolmetadatasize",

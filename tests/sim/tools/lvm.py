@@ -122,6 +122,8 @@ class Lvm:
         self.devices = {}
         """By volume group, the major and minor numbers of its devices, if they are not the usual disk."""
         self.volumes = {}
+        self.spares = {}
+        """The disks that were put in later, by their paths (tools/spare_disks.py)."""
         self.lost_pools = {}
         self.lost_volumes = {}
         """Those on a disk that is gone. LVM knows nothing of them; the device mapper keeps them until a reboot."""
@@ -340,6 +342,8 @@ def pvs(process):
 
 @program("lvcreate")
 def lvcreate(process):
+    if "thin-pool" in process.argv:
+        return _create_pool(process)
     values = ("--virtualsize", "--addtag", "--name", "--setactivationskip", "--permission")
     lvm, options, (source,) = _parse(process, ("--thin", "--snapshot"), values)
     group = lvm.require_group(source)
@@ -365,6 +369,17 @@ def lvcreate(process):
     lvm.volumes[name] = volume
     if not volume.is_skipped:
         lvm.activate(volume)
+    return process.world.changed()
+
+
+def _create_pool(process):
+    values = ("--type", "--extents", "--chunksize", "--poolmetadatasize", "--zero", "--name", "--metadataprofile")
+    lvm, options, (group,) = _parse(process, with_value=values)
+    percent, _, whole = options["--extents"][0].partition("%")
+    used = sum(pool.size for name, pool in lvm.pools.items() if name.startswith(f"{group}/"))
+    size = (lvm.free[group] + used * (whole == "VG")) * int(percent) // 100 // EXTENT * EXTENT
+    lvm.free[group] -= size
+    lvm.add_pool(f"{group}/{options['--name'][0]}", size)
     process.world.changed()
 
 
