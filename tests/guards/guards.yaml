@@ -1739,6 +1739,30 @@ thin-pool-device-empty:
   tests:
     - unit/features/apply/test_new_thin_pools.py::test_the_device_is_checked_again_before_it_is_written
 
+dead-group-works-again:
+  harm: pool repair removes a volume group that works, such as the one which a second command has just made
+  file: features/apply/dead_groups.py
+  text: '[ "$state" != works ] ||'
+  instead: 'true ||'
+  tests:
+    - unit/features/apply/test_dead_groups.py
+
+dead-group-foreign-volume:
+  harm: pool repair removes a volume group with an administrator's volumes, or with a pool that works
+  file: features/apply/disk_replacement.py
+  text: 'if others:'
+  instead: 'if False:'
+  tests:
+    - sim/test_disk_replacement.py::test_a_group_with_a_volume_of_the_administrator_is_not_removed
+
+dead-group-only-data:
+  harm: pool repair removes the volume group that has the only current data
+  file: features/apply/disk_replacement.py
+  text: ' if disk.name not in current]'
+  instead: ' if False]'
+  tests:
+    - sim/test_disk_replacement.py::test_a_group_with_the_only_current_data_is_not_removed
+
 prune-seven-days:
   harm: pool prune deletes a disk that was given up a moment ago
   file: policy/pool_users.py
