@@ -1,6 +1,7 @@
 """The certificates by which guests migrate: which hosts need one, and their making by libvirt/certificates.sh.
 
-Invariant: a host's certificate is replaced only by one of the same authority, unless all are to be replaced.
+Invariant: a host's certificate is replaced only by one of the same authority, unless all are to be replaced. An
+authority is its name and its key, which a renewal keeps: so renewed hosts and the others trust each other.
 """
 
 from __future__ import annotations
@@ -14,11 +15,13 @@ from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.host_network import certificate_names
 from kvmha.errors import UserError, cannot_read
 from kvmha.features.apply.apply_steps import ApplyError
-from kvmha.features.apply.host_survey import HostSurvey
+from kvmha.features.apply.host_survey import INSTALL_MARK, HostSurvey
 from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import CommandError, Host
+from kvmha.policy import early_warnings
 from kvmha.record import Record
 from kvmha.remedy import about
+from kvmha.tools import x509
 
 TIMEOUT_S = 120.0
 
@@ -27,21 +30,40 @@ AUTHORITY = "ca-cert.pem"
 # Names in the folder of certificates.sh, and in the folder of each node there.
 OWN_AUTHORITY = "etc/pki/CA/cacert.pem"
 OWN_CERTIFICATE = "etc/pki/libvirt/servercert.pem"
+OWN_FILES = (OWN_AUTHORITY, OWN_CERTIFICATE)
 
 REPLACE_ALL = "--replace-certificates gives all hosts new ones"
 
-# A daemon reads its certificate when it starts; its guests keep running.
-INSTALL = """\
+# Each file is replaced whole. A daemon reads its certificate when it starts, or is told to; a restart keeps its guests,
+# but ends their migrations. QEMU reads its own for each migration, as the user that guests run as.
+INSTALL = f"""\
 set -e
 archive=$(cat)
-for file in $(printf %s "$archive" | base64 --decode | tar -tz | grep '[.]pem$'); do
+files=$(printf %s "$archive" | base64 --decode | tar -tz)
+files=$(echo "$files" | grep '[.]pem$')
+printf %s "$archive" | base64 --decode | tar -C / -xz --no-same-owner --no-overwrite-dir --transform 's/[.]pem$/&.new/'
+for group in libvirt-qemu qemu; do
+    if getent group "$group" >/dev/null; then chgrp "$group" /etc/pki/qemu/*-key.pem.new; fi
+done
+for file in $files; do
     if [ -e "/$file" ] && [ ! -e "/$file.before-kvmha" ]; then cp -p "/$file" "/$file.before-kvmha"; fi
 done
-printf %s "$archive" | base64 --decode | tar -C / -xz --no-same-owner --no-overwrite-dir
+: >{INSTALL_MARK}
+sync --file-system /etc/pki
+for file in $files; do mv "/$file.new" "/$file"; done
 sync --file-system /etc/pki
 for daemon in libvirtd virtproxyd; do
-    if systemctl --quiet is-active "$daemon-tls.socket"; then systemctl try-restart "$daemon.service"; fi
+    systemctl --quiet is-active "$daemon-tls.socket" || systemctl --quiet is-enabled "$daemon-tls.socket" || continue
+    if systemctl --quiet is-failed "$daemon.service"; then
+        systemctl reset-failed "$daemon*"
+        systemctl start "$daemon-tls.socket" "$daemon.service"
+    elif systemctl --quiet is-active "$daemon.service"; then
+        timeout 30 virt-admin --connect "$daemon:///system" server-update-tls "$daemon" && continue
+        while grep -qs "<job .*async='migration" /run/libvirt/qemu/*.xml; do sleep 1; done
+        systemctl try-restart "$daemon.service"
+    fi
 done
+rm {INSTALL_MARK}
 """
 
 
@@ -54,6 +76,8 @@ class CertificatePlan(Record):
     """The hosts for which the folder has no valid one."""
     authority: str = ""
     """The authority's certificate; empty if it is still to be made."""
+    warning: str = ""
+    """Of certificates that end soon, and are not renewed."""
 
 
 def plan_certificates(
@@ -62,28 +86,62 @@ def plan_certificates(
     """Return which hosts need a certificate. Raises UserError if none can be made that the other hosts would trust."""
     if description.migration.transport != "tls":
         return CertificatePlan(folder=folder)
-    names = certificate_names(description)
+    plan = _find_receivers(host, certificate_names(description), surveys, folder, replaces_all=replaces_all)
+    # The script leaves an authority as it is that it cannot renew.
+    staying = "" if _is_renewable(plan.authority) else plan.authority
+    texts = {
+        node: staying if node in plan.receivers else survey.authority + survey.certificate
+        for node, survey in surveys.items()
+    }
+    ending = [node for node, text in texts.items() if _ends_soon(host, text)]
+    if not ending:
+        return plan
+    problem = f"certificates end within {early_warnings.WARNING_DAYS[0]} days, and are not renewed"
+    remedy = f"put their authority's key at {folder}/{KEY}; if it is lost, {REPLACE_ALL}"
+    return plan.replace(warning=about(", ".join(ending), f"{problem} ({remedy})"))
+
+
+def _find_receivers(
+    host: Host, names: Mapping[str, str], surveys: Mapping[str, HostSurvey], folder: str, *, replaces_all: bool
+) -> CertificatePlan:
     authority = _read(host, f"{folder}/{AUTHORITY}")
     has_key = bool(_read(host, f"{folder}/{KEY}"))
     equipped = {node: survey for node, survey in surveys.items() if survey.certificate and survey.authority}
     if replaces_all:
         authority = authority if has_key else ""
-        kept = [node for node, survey in equipped.items() if authority and survey.authority == authority]
+        kept = [node for node, survey in equipped.items() if authority and _is_same(survey.authority, authority)]
     else:
         kept = list(equipped)
-        in_use = {survey.authority for survey in equipped.values()}
-        if len(in_use) > 1 and not all(authority and authority in each for each in in_use):
+        in_use = [survey.authority for survey in equipped.values()]
+        others = [each for each in in_use if not (authority and _identify(authority) <= _identify(each))]
+        if others and not all(_is_same(each, others[0]) for each in in_use):
             if len(kept) < len(surveys):
                 raise UserError(about(", ".join(kept), f"have certificates of different authorities ({REPLACE_ALL})"))
             return CertificatePlan(folder=folder)
-        authority = next((each for each in in_use if not authority or authority not in each), authority)
+        authority = others[0] if others else authority
     can_sign = has_key and (not authority or _is_key_of(host, f"{folder}/{KEY}", authority))
-    # A name that is missing fails migrations, as after a new migration_address.
-    outdated = [node for node in kept if can_sign and not _covers(host, equipped[node].certificate, names[node])]
+
+    def is_outdated(own_authority: str, certificate: str, node: str) -> bool:
+        # A name that is missing fails migrations, as after a new migration_address.
+        is_timeless = all(each.is_timeless for each in x509.parse(certificate))
+        return not is_timeless or _is_renewable(own_authority) or not _covers(host, certificate, names[node])
+
+    def is_ready(node: str) -> bool:
+        """Tell whether a node's folder is whole, and of this authority. The script removes NODE.key last."""
+        own_authority, certificate = (_read(host, f"{folder}/{node}/{name}") for name in OWN_FILES)
+        if not authority or host.exists(f"{folder}/{node}.key") or not _is_same(own_authority, authority):
+            return False
+        return (
+            not is_outdated(own_authority, certificate, node) if can_sign else _covers(host, certificate, names[node])
+        )
+
+    outdated = [
+        node for node in kept if can_sign and is_outdated(equipped[node].authority, equipped[node].certificate, node)
+    ]
     receivers = tuple(node for node in surveys if node not in kept or node in outdated)
     if not receivers:
         return CertificatePlan(folder=folder)
-    stale = tuple(node for node in receivers if not _is_ready(host, f"{folder}/{node}", authority, names[node]))
+    stale = tuple(node for node in receivers if not is_ready(node))
     if stale and authority and not can_sign:
         problem = "belongs to another authority than the certificates in use" if has_key else "is missing"
         remedy = f"put the right key there, or name its folder with --certificates; if it is lost, {REPLACE_ALL}"
@@ -129,11 +187,24 @@ def _read(host: Host, path: str) -> str:
         raise cannot_read(path, error, "--certificates names the folder of the certificates") from None
 
 
-def _is_ready(host: Host, folder: str, authority: str, names: str) -> bool:
-    """Tell whether a node's folder is whole, and of this authority. The script removes NODE.key last."""
-    if not authority or host.exists(f"{folder}.key") or _read(host, f"{folder}/{OWN_AUTHORITY}") != authority:
-        return False
-    return _covers(host, _read(host, f"{folder}/{OWN_CERTIFICATE}"), names)
+def _identify(authorities: str) -> set[tuple[bytes, bytes] | str]:
+    """Return the name and the key of each authority in a file; a file that has none stands for itself."""
+    return {(each.subject, each.public_key) for each in x509.parse(authorities)} or {authorities}
+
+
+def _is_same(authority: str, other: str) -> bool:
+    return _identify(authority) == _identify(other)
+
+
+def _is_renewable(authority: str) -> bool:
+    """Tell whether the script would renew an authority, given its key."""
+    listed = x509.parse(authority)
+    return len(listed) == 1 and listed[0].issuer == listed[0].subject and not listed[0].is_timeless
+
+
+def _ends_soon(host: Host, certificates: str) -> bool:
+    now = host.wall_clock()
+    return any(early_warnings.find_warning_days(each.ends_at - now) is not None for each in x509.parse(certificates))
 
 
 def _covers(host: Host, certificate: str, names: str) -> bool:

@@ -132,9 +132,12 @@ class HostPreparation:
         self._refuse_own_drbd_files()
         for warning in host_requirements.find_login_warnings(self.shell):
             self.options.warn(warning)
-        return certificates.plan_certificates(
+        plan = certificates.plan_certificates(
             self.shell.host, self.description, self.surveys, wanted.folder, replaces_all=wanted.replaces_all
         )
+        if plan.warning:
+            self.options.warn(plan.warning)
+        return plan
 
     def _refuse_own_drbd_files(self) -> None:
         objections = list(own_drbd_files.find_objections(self.shell, self.description))

@@ -24,6 +24,8 @@ JOIN_MARK = "/var/lib/kvmha/joining"
 
 AUTHORITY = "/etc/pki/CA/cacert.pem"
 CERTIFICATE = "/etc/pki/libvirt/servercert.pem"
+INSTALL_MARK = "/etc/pki/libvirt/kvmha-installing"
+"""From before the first new certificate is in its place until libvirt has read them all."""
 
 # The arguments are programs. A configuration that is cut off cannot be parsed, and so counts as one in use.
 SURVEY = f"""\
@@ -45,7 +47,7 @@ ip -oneline address | tell addresses
 {{ cat {drbd.MODULE_VERSION} || modinfo --field version drbd; }} | tell drbd
 cat {AUTHORITY} | tell authority
 {{ cd /etc/pki/libvirt && test -s clientcert.pem -a -s private/serverkey.pem -a -s private/clientkey.pem &&
-    cat {CERTIFICATE}; }} | tell certificate
+    test ! -e {INSTALL_MARK} && cat {CERTIFICATE}; }} | tell certificate
 """
 
 HostState = Literal["bare", "member", "foreign"]
@@ -74,7 +76,7 @@ class HostSurvey(Record):
     drbd_version: str = ""
     authority: str = ""
     certificate: str = ""
-    """That of libvirt; empty too if a key is missing."""
+    """That of libvirt; empty too if a key is missing, or an installation was interrupted."""
     has_own_firewall: bool = False
     """kvmha has given it its table for nftables."""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import os
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +15,7 @@ from kvmha.features.apply import certificates, corosync_items, corosync_nodes, h
 from kvmha.features.apply.host_survey import BARE, FOREIGN, MEMBER, HostSurvey, parse_survey
 from kvmha.host import Host
 from kvmha.remedy import remedies_of
+from kvmha.tools import x509
 from kvmha.tools.corosync import corosync_conf
 
 NODE = """\
@@ -21,6 +23,8 @@ NODE = """\
     addresses: [10.0.0.{0}, "fd00::{0}"]
     fencing: {{agent: fence_ipmilan, options: {{ip: 10.0.9.{0}}}}}
 """
+
+OLD_SCRIPT = Path(__file__).parents[3] / "contract/recorded/kvmha-0.4.0/certificates.sh"
 
 POOL = "pools: [{name: fast, drbd: vg0/pool, ports: 7800-7899}]\n"
 
@@ -122,9 +126,10 @@ def test_a_third_node_ends_the_votes_of_a_pair_and_changes_nothing_else():
 class Certified:
     """A folder of certificates, made by the rendered script, and hosts that have theirs from it."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, script=""):
         self.folder = folder
-        Host().run("sh", "-c", render.render(describe())["libvirt/certificates.sh"], "sh", str(folder), timeout=100)
+        script = script or render.render(describe())["libvirt/certificates.sh"]
+        Host().run("sh", "-c", script, "sh", str(folder), timeout=100)
         self.hosts = {
             node: HostSurvey(
                 node=node,
@@ -162,6 +167,16 @@ def test_without_the_key_only_a_certificate_that_was_kept_is_given(certified):
     with pytest.raises(UserError, match=r"n3: no certificate, and .*ca-key.pem is missing"):
         certified.plan(describe(3))
     assert certified.plan(describe(3), replaces_all=True) == (("n1", "n2", "n3"),) * 2
+
+
+def test_an_authority_with_an_end_is_renewed_and_keeps_its_key(tmp_path):
+    old = Certified(tmp_path / "certificates", OLD_SCRIPT.read_text())
+    assert old.plan() == (("n1", "n2"),) * 2
+    new = Certified(old.folder)
+    assert new.plan() == ((), ())
+    assert new.plan(n2=old.hosts["n2"]) == (("n2",), ())
+    (before,), (after,) = (x509.parse(each.hosts["n1"].authority) for each in (old, new))
+    assert after == before.replace(begins_at=0, ends_at=x509.NO_END)
 
 
 def test_the_folder_of_another_authority_is_refused(certified, tmp_path):
