@@ -141,3 +141,13 @@ def test_the_spanning_tree_of_open_vswitch_is_read():
     assert read() == 30
     sh("ovs-vsctl set Bridge ovs0 other_config:stp-forward-delay=20")
     assert read() == 40
+
+
+def test_ports_that_are_set_down_come_back_with_their_settings():
+    before = describe_ports()
+    ports = guest_ports.parse_ports(qemu_process.read_status_xml(HOST, GUEST))
+    for port in ports:
+        sh(f"ip link set {port.name} down")
+    assert [guest_ports.put_back(HOST, port) for port in list_detached()] == [""] * len(ports)
+    assert not list_detached()
+    assert describe_ports() == before

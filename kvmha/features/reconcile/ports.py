@@ -44,6 +44,8 @@ def put_ports_back(context: MigrationContext, say: Callable[[str], None]) -> dic
     for guest, reasons in mended.items():
         what = f"{', '.join(reasons)} on {context.here}"
         sentence = f"{guest}: {what} (a restart of the network does that), and is put back"
+        if all(reason.endswith(guest_ports.IS_DOWN) for reason in reasons):
+            sentence = f"{guest}: {what}, and is set up again (a link stays down after virsh domif-setlink)"
         say(sentence)
         alert.tell(host, "network-port", guest, sentence)
     return errors

@@ -1,8 +1,8 @@
-"""The ports of running guests on this node's bridges: which have left theirs, and how they are put back.
+"""The ports of running guests on this node's bridges: which have left theirs or are down, and how they are put back.
 
 A bridge that is made anew, as by a restart of the network, has none of them, and libvirt does not notice that.
 
-Invariant: a port comes back with its VLANs and its isolation, or not at all. One that is on any bridge is left alone.
+Invariant: a port comes back with its VLANs and its isolation, or not at all. One on another bridge is left alone.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from kvmha.record import Record
 from kvmha.tools.domain import DomainXmlError, find_attribute, parse_tree
 from kvmha.tools.network import bridges, guest_networks, rtnetlink
 from kvmha.tools.network.guest_networks import LINKS, OVS, SWITCH_KINDS, find_link
+from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,6 +33,8 @@ The definition does not tell them: before libvirt 11 an administrator's hook set
 
 VLAN_FLAGS = {"PVID": "pvid", "Egress Untagged": "untagged"}
 
+IS_DOWN = "is down"
+
 TIMEOUT_S = 10.0
 
 
@@ -44,6 +47,8 @@ class GuestPort(Record):
     """For a macvtap, the link that it lies on."""
     is_macvtap: bool = False
     is_isolated: bool = False
+    may_be_down: bool = False
+    """Its link is set down in libvirt; or it is a macvtap, which libvirt sets down while the guest does not run."""
     mtu: str = ""
     tags: tuple[str, ...] = ()
     """The VLANs of its definition, as columns of a Port in ovs-vswitchd.conf.db(5)."""
@@ -57,11 +62,13 @@ def parse_ports(status_xml: str) -> list[GuestPort]:
         domain = parse_tree(status_xml)
     except DomainXmlError:
         return []
-    ports = (_parse_port(card, domain.findtext("uuid", "")) for card in domain.iterfind("devices/interface"))
+    uuid = domain.findtext("uuid", "")
+    is_running = "<domstatus state='running'" in status_xml and not qemu_process.parse_operation(status_xml)
+    ports = (_parse_port(card, uuid, is_running=is_running) for card in domain.iterfind("devices/interface"))
     return [port for port in ports if port.bridge]
 
 
-def _parse_port(card: Element, uuid: str) -> GuestPort:
+def _parse_port(card: Element, uuid: str, *, is_running: bool) -> GuestPort:
     # On a network of libvirt, this has what follows from the network and its port group too.
     actual = next(card.iterfind("actual"), card)
     is_macvtap = actual.get("type") == "direct"
@@ -70,6 +77,7 @@ def _parse_port(card: Element, uuid: str) -> GuestPort:
         bridge=find_attribute(actual, "source", "dev" if is_macvtap else "bridge"),
         is_macvtap=is_macvtap,
         is_isolated=(find_attribute(actual, "port", "isolated") or find_attribute(card, "port", "isolated")) == "yes",
+        may_be_down=find_attribute(card, "link", "state") == "down" or (is_macvtap and not is_running),
         mtu=find_attribute(card, "mtu", "size"),
         tags=tuple(_parse_tags(actual)) or tuple(_parse_tags(card)),
         external_ids={
@@ -116,7 +124,14 @@ def why_detached(host: Host, port: GuestPort, links: tuple[Link, ...], *, timeou
     joint = find_link(f"{vlan_bridges.name_links(port.bridge)}-p", links)
     if joint is not None and not joint.master:
         return f"its bridge {port.bridge} has left {vlan_bridges.parse_bridge(port.bridge)[0]}"
-    return ""
+    return f"its port {port.name} {IS_DOWN}" if _is_down(port, link, links) else ""
+
+
+def _is_down(port: GuestPort, link: Link, links: tuple[Link, ...]) -> bool:
+    is_elsewhere = any(
+        each.index == link.master and each.kind == "bridge" and each != find_link(port.bridge, links) for each in links
+    )
+    return not (link.is_up or port.may_be_down or is_elsewhere)
 
 
 def _is_on_switch(host: Host, port: GuestPort, links: tuple[Link, ...], timeout: float) -> bool:
@@ -138,9 +153,15 @@ def put_back(host: Host, port: GuestPort) -> str:
     bridge = find_link(port.bridge, links)
     if link is None:
         return "only a migration or a restart makes a new one"
-    if bridge is None or (link.master and why_detached(host, port, links)):
+    links_if_up = tuple(each.replace(is_up=True) for each in links)
+    if bridge is None or (link.master and why_detached(host, port, links_if_up)):
         return "that bridge is missing"
-    if link.master:
+    is_down = _is_down(port, link, links)
+    if is_down and (port.is_macvtap or _is_on_switch(host, port, links, TIMEOUT_S)):
+        host.run("ip", "link", "set", "dev", port.name, "up", timeout=TIMEOUT_S)
+        return ""
+    # One that is down gets all its settings again: a run that was killed leaves it on the bridge without them.
+    if (link.master or port.is_macvtap) and not is_down:
         return ""
     vlans = _read_noted_vlans(host).get(str(link.index))
     is_filtering = _is_filtering(host, bridge.name)

@@ -21,6 +21,7 @@ class Port:
         self.name = name
         self.index = index
         self.bridge = self.master = ""
+        self.is_up = True
 
 
 class Links:
@@ -67,6 +68,14 @@ class Links:
         self._write_files()
         self.node.world.changed()
 
+    def set_ports(self, *, is_up):
+        """Play ``ip link set vnetN down``, or ``up``, for the ports of all guests."""
+        self.node.world.note(f"{self.node.name}: the guests' ports are set {'up' if is_up else 'down'}")
+        for port in self._list_ports():
+            port.is_up = is_up
+        self._write_files()
+        self.node.world.changed()
+
     def lose_uplinks(self):
         """Leave the bridges without their cards, also after a boot. The host's own traffic has another card."""
         self.node.world.note(f"{self.node.name}: its bridges have no uplinks")
@@ -109,20 +118,24 @@ class Links:
         if port is None:
             raise Exit(1, f'Cannot find device "{name}"')
         port.master = words[1]
+        port.is_up = True
         self._write_files()
         self.node.world.changed()
 
     def list_links(self):
         """A bridge has a carrier if one of its ports has."""
         indexes = {}
-        masters = {port.master for port in self._list_ports()}
+        masters = {port.master for port in self._list_ports() if port.is_up}
         for number, (name, carrier) in enumerate(self.carriers.items(), 1):
             index = indexes[name] = 2 * number + 1000 * self.restarts
             yield Link(index=index, name=name, kind="bridge", has_carrier=bool(carrier) or name in masters)
             if carrier is not None:
                 yield Link(index=2 * number + 1, name=f"eth{number}", master=index, has_carrier=carrier)
         for port in self._list_ports():
-            yield Link(index=port.index, name=port.name, kind="tun", master=indexes.get(port.master, 0))
+            master = indexes.get(port.master, 0)
+            yield Link(
+                index=port.index, name=port.name, kind="tun", master=master, is_up=port.is_up, has_carrier=port.is_up
+            )
 
     def _make_port(self):
         self.made_ports += 1
@@ -135,6 +148,8 @@ class Links:
         """Write what handlers/has-work reads. A bridge whose folder a story has taken away stays away."""
         files = self.node.files
         links = list(self.list_links())
+        for number in range(self.made_ports):
+            files.remove(f"/sys/class/net/vnet{number}")
         for bridge in links:
             folder = f"/sys/class/net/{bridge.name}"
             if bridge.kind != "bridge" or not files.find(folder):
@@ -143,19 +158,20 @@ class Links:
             files.remove(f"{folder}/brif")
             for port in (link for link in links if link.master == bridge.index):
                 files.make_folders(f"{folder}/brif/{port.name}")
-                if not port.kind:
+                # That of a link which is down cannot be read.
+                if port.is_up:
                     files.put(f"/sys/class/net/{port.name}/carrier", f"{port.has_carrier:d}\n")
 
 
 def is_reached(qemu):
     """Tell whether clients reach all cards of a guest."""
     links = qemu.node.part(Links)
-    return all(links.carriers.get(port.master) for port in links.ports.get(qemu.name, {}).values())
+    return all(port.is_up and links.carriers.get(port.master) for port in links.ports.get(qemu.name, {}).values())
 
 
 def is_plugged(qemu):
     """Tell whether a guest's own node does."""
-    return all(port.master for port in qemu.node.part(Links).ports.get(qemu.name, {}).values())
+    return all(port.is_up and port.master for port in qemu.node.part(Links).ports.get(qemu.name, {}).values())
 
 
 replace(rtnetlink, "links", lambda: tuple(current.process.node.part(Links).list_links()))

@@ -69,3 +69,33 @@ def test_no_port_is_put_into_the_untagged_network(host, missing, obstacle):
     del host.files[missing]
     assert guest_ports.put_back(host, PORT) == obstacle
     assert host.ran == []
+
+
+def test_a_port_that_a_killed_run_has_left_down_gets_its_vlans_first(host, monkeypatch):
+    links = (Link(index=1, name="br0", kind="bridge"), Link(index=2, name="vnet0", master=1, is_up=False))
+    monkeypatch.setattr(rtnetlink, "links", lambda: links)
+    assert guest_ports.put_back(host, PORT) == ""
+    assert host.ran[-2:] == [BATCH, (*SET, "up")]
+
+
+BRIDGED = "<interface type='bridge'><source bridge='br0'/><target dev='vnet0'/>{}</interface>"
+MACVTAP = "<interface type='direct'><source dev='br0'/><target dev='vnet0'/></interface>"
+
+
+@pytest.mark.parametrize(
+    ("state", "card", "master", "reason"),
+    [
+        ("running", BRIDGED.format(""), 1, "its port vnet0 is down"),
+        ("running", BRIDGED.format("<link state='down'/>"), 1, ""),
+        ("running", BRIDGED.format(""), 3, ""),
+        ("running", MACVTAP, 0, "its port vnet0 is down"),
+        ("paused", MACVTAP, 0, ""),
+    ],
+    ids=["down", "down-in-libvirt", "on-another-bridge", "macvtap", "macvtap-of-paused-guest"],
+)
+def test_a_port_may_be_down_on_purpose(state, card, master, reason):
+    status = f"<domstatus state='{state}'><domain><devices>{card}</devices></domain></domstatus>"
+    (port,) = guest_ports.parse_ports(status)
+    bridges = (Link(index=1, name="br0", kind="bridge"), Link(index=3, name="br1", kind="bridge"))
+    links = (*bridges, Link(index=2, name="vnet0", master=master, is_up=False))
+    assert guest_ports.why_detached(FakeHost(), port, links) == reason
