@@ -78,7 +78,7 @@ interval:
   kvmha/tools/restic/repository.py: 1
 
 due:
-  handlers/has-work: 4
+  handlers/has-work: 5
   kvmha/actions/backup_store/cluster_records.py: 3
   kvmha/actions/pools/measurement.py: 2
   kvmha/actions/replication/verify.py: 1
@@ -160,8 +160,10 @@ shown:
   kvmha/cluster/state/check_facts.py: 2
   kvmha/cluster/state/cluster.py: 1
   kvmha/cluster/state/cluster_source.py: 1
+  kvmha/cluster/state/redundancy_reports.py: 1
   kvmha/cluster/state/stopped_resources.py: 1
   kvmha/decision_journal.py: 1
+  kvmha/features/apply/certificates.py: 1
   kvmha/features/backup/backup_status.py: 1
   kvmha/features/drill/evaluation.py: 1
   kvmha/features/drill/preparation.py: 1

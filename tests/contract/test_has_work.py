@@ -49,7 +49,7 @@ class Node:
         self.put("/has-work", re.sub(r"(?<=[ =])/(etc|var|run|proc|sys|dev(?=/bus))/", rf"{folder}/\1/", text))
         self.answer(systemctl="", crm_node="echo n1", crmadmin="echo 'Designated Controller is: n2'", lvs="")
         self.answer(crm_attribute="exit 105", cibadmin="exit 105", **{"corosync-quorumtool": "echo n1 n2"})
-        self.answer(bridge="", attrd_updater="")
+        self.answer(bridge="", attrd_updater="", **{"corosync-cfgtool": ""})
         stored_description.write(self.root, PLAIN)
 
     def put(self, path, text):

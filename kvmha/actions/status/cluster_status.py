@@ -24,7 +24,7 @@ from kvmha.actions.status import (
 )
 from kvmha.actions.status.guest_agents import GuestAgents
 from kvmha.cluster.facts.records import GUEST_AGENTS
-from kvmha.cluster.state import cluster_source, constraint_trial, node_report
+from kvmha.cluster.state import cluster_source, constraint_trial, node_report, redundancy_reports
 from kvmha.cluster.state.cluster_source import ClusterFiles, Source
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.cluster.state.node_report import NodeReport
@@ -35,6 +35,7 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import (
+    early_warnings,
     libvirt_point,
     node_losses,
     protection,
@@ -153,6 +154,8 @@ def gather_status(
         status = status.with_more(*lost_configurations.make_points(source.status))
         status = status.with_more(*bookkeeping_status.gather_points(host, _list_online(source), snapshot, status))
         status = status.with_more(*clock_status.gather_points(host, here, _list_online(source)))
+        reported = redundancy_reports.query(host, _list_online(source))
+        status = status.with_more(*early_warnings.make_points(reported))
         silent = answers.guest_agents.gather_points(host, source.document.records, source.status, of_libvirt)
         status = status.with_more(*silent)
         if live.claims is not None:

@@ -19,6 +19,10 @@ class Corosync:
         self.is_quorate = False
         self._due = None
         self.is_pair = False
+        self.has_spare_link = False
+        """A second link that only corosync uses."""
+        self.dead_links = set()
+        """The numbers of this node's links that pass no packet of corosync."""
         self.voter = None
         """The daemon of a quorum device, while it is registered."""
         self.device_votes = 0
@@ -217,13 +221,19 @@ def cfgtool(process):
         raise NotPlayed(process.argv)
     node = daemon.node
     if not node.second_link:
-        return _format_link(daemon, 0, node.addresses[0], "")
+        numbers = (0, 1) if daemon.has_spare_link else (0,)
+        return "".join(_format_link(daemon, number, node.addresses[0], "") for number in numbers)
     return _format_link(daemon, 0, node.addresses[0], "ssh") + _format_link(daemon, 1, node.second_link[0], "drbd")
 
 
 def _format_link(daemon, number, address, path):
     world = daemon.node.world
-    reached = [name for name in daemon.members if world.can_reach(daemon.node, world.nodes[name], path)]
+    reached = [
+        name
+        for name in daemon.members
+        if world.can_reach(daemon.node, world.nodes[name], path)
+        and number not in daemon.dead_links | world.nodes[name].part(Corosync).dead_links
+    ]
     states = {name: "connected" if name in reached else "disconnected" for name in daemon.ids}
     states[daemon.node.name] = "localhost"
     rows = "".join(f"\t\tnodeid: {daemon.ids[name]:>10}:\t{state}\n" for name, state in states.items())
