@@ -83,11 +83,10 @@ def record(
         message = f"decision not written, it has {len(text)} bytes: {kind} {subject}: {summary}"
         log_warning(message, event="decision", guests=guests)
         return ""
-    # One attempt: a decision does not wait for a full or dead disk.
+    # One attempt: a decision does not wait for a full, slow or dead disk.
     try:
         name = _entry_id(host, at, text)
-        host.write(f"{FOLDER}/{name}{SUFFIX}", json.dumps({"id": name, **values}), mode=0o600)
-        _prune(host, is_large=len(text) > LARGE)
+        host.call_in_child(lambda: _store(host, name, json.dumps({"id": name, **values})), what=FOLDER)
     except OSError as error:
         message = f"decision not written to {FOLDER}: {error.strerror}: {kind} {subject}: {summary}"
         log_warning(message, event="decision", guests=guests)
@@ -95,6 +94,11 @@ def record(
     log_fields = {"EVENT": "decision", "DECISION": name, "GUEST": tuple(guests)}
     system_log.write("kvmha", f"{subject}: {summary} (kvmha decisions {name})", fields=log_fields)
     return name
+
+
+def _store(host: Host, name: str, text: str) -> None:
+    host.write(f"{FOLDER}/{name}{SUFFIX}", text, mode=0o600)
+    _prune(host, is_large=len(text) > LARGE)
 
 
 def _node_name(host: Host) -> str:

@@ -1,7 +1,8 @@
 """Commands, files, the clock and processes of this machine; no other module starts or signals processes.
 
-Invariant: nothing in here waits without a bound. A child in D state, the ordinary failure of a storage stack, costs a
-caller its timeout plus one second and never more.
+Invariant: no command and no foreign process is waited for without a bound. A child in D state, the ordinary failure of
+a storage stack, costs a caller its timeout plus one second and never more. A file on a file server gets its bound from
+``call_with_timeout``, and a write to a local disk from ``call_in_child``.
 
 This module is hot: it is loaded by every monitor, and so it imports nothing that an idle interpreter has to search for.
 The system calls come from posix, where os has them from: os itself and what it loads are a ninth of what a monitor
@@ -11,6 +12,7 @@ one module: each more takes a hundredth of a monitor's time to find and load.
 
 from __future__ import annotations
 
+import _thread
 import errno
 import posix
 import select
@@ -31,6 +33,18 @@ OUTPUT_LIMIT = 8 * 1024 * 1024
 
 HOSTNAME = "/proc/sys/kernel/hostname"
 """proc(5): the name in the UTS namespace of whoever reads."""
+
+UNREADABLE = ("?",)
+"""Stands for the arguments of a process that is there, and so stuck that the kernel does not tell them."""
+
+ARGUMENTS_LIMIT_S = 1.0
+"""Seconds that a process has to show its arguments. A tenth of that once three are stuck: a dead server has many."""
+
+NOTE_LIMIT_S = 2.0
+"""Seconds that an action waits for the disk to take what only people and statistics read."""
+
+_STUCK_READS: dict[int, _thread.LockType] = {}
+"""By pid, a lock that is held until the read of its arguments, which was given up, has ended."""
 
 
 # The module signal loads enum, so the numbers stand here; signal(7) has them, the same on every Linux we support.
@@ -311,8 +325,6 @@ class Host:
         self, calls: Sequence[Callable[[], T]], *, what: str, timeout: float
     ) -> list[T | BaseException]:
         """Make several such calls at one time; return for each what it returned or raised, or CommandTimeout."""
-        import _thread
-
         until = self.now() + timeout
         results: list[T | BaseException] = [
             CommandTimeout((what,), f"did not answer within {timeout:.1f} s") for _ in calls
@@ -339,19 +351,47 @@ class Host:
 
     def call_aside(self, call: Callable[[], object]) -> None:
         """Make a call in a thread that nobody waits for; not at all if the machine has no thread to spare."""
-        import _thread
-
         try:
             _thread.start_new_thread(call, ())
         except RuntimeError:
             pass
 
+    def call_in_child(
+        self, call: Callable[[], object], *, what: str, timeout: float = NOTE_LIMIT_S, lock: int | None = None
+    ) -> None:
+        """Make a call that changes files in a process of its own, which goes on if it takes longer than ``timeout``.
+
+        A thread would not do: one that waits for a disk cannot be killed, and Pacemaker waits for the agent's last one.
+        The child keeps ``lock`` until it ends, and nothing else that is open here. Raises the call's OSError, and
+        TimeoutError.
+        """
+        until = self.now() + timeout
+        pid = posix.fork()
+        if not pid:
+            code = errno.EIO
+            try:
+                _detach(lock)
+                call()
+                code = 0
+            except OSError as error:
+                code = error.errno or code
+            finally:
+                posix._exit(code)
+        status = self._reap(pid, until)
+        if status is None:
+            raise TimeoutError(errno.ETIMEDOUT, f"its disk has not answered for {timeout:.0f} s", what)
+        if code := posix.waitstatus_to_exitcode(status):
+            code = code if code > 0 else errno.EINTR
+            raise OSError(code, posix.strerror(code), what)
+
+    def write_note(self, path: str, text: str, mode: int = 0o644) -> None:
+        """Do as ``write`` does, with a file for which no guest may wait. Raises OSError, also if the disk is slow."""
+        self.call_in_child(lambda: self.write(path, text, mode), what=path)
+
     def call_watched(
         self, call: Callable[[], T], watch: Callable[[], object], *, interval: float, what: str, timeout: float
     ) -> T:
         """Make such a call, and meanwhile another one here, again and again, with that many seconds between."""
-        import _thread
-
         until = self.now() + timeout
         results: list[T | BaseException] = []
         done = _thread.allocate_lock()
@@ -669,12 +709,58 @@ class Host:
         return (int(name) for name in posix.listdir("/proc") if name.isdigit())
 
     def cmdline(self, pid: int) -> tuple[str, ...]:
-        """Return a process's arguments as it got them; nothing for one that has ended or is a zombie."""
+        """Return a process's arguments as it got them; nothing for one that has ended or is a zombie.
+
+        The kernel reads them from that process's memory, and waits while that is locked: then they are UNREADABLE. Such
+        a wait ends with our process, so a thread can be left in it.
+        """
+        if self.is_stuck(pid):
+            return UNREADABLE if self.process(pid) else ()
+        results: list[bytes | OSError] = []
+        done = _thread.allocate_lock()
+        done.acquire()
+
+        def read() -> None:
+            try:
+                results.append(self.read_bytes(f"/proc/{pid}/cmdline", limit=1024 * 1024))
+            except OSError as error:
+                results.append(error)
+            finally:
+                done.release()
+
         try:
-            raw = self.read_bytes(f"/proc/{pid}/cmdline", limit=1024 * 1024)
-        except (FileNotFoundError, ProcessLookupError):
+            posix.readlink(f"/proc/{pid}/exe")
+        except FileNotFoundError:
+            # Most are threads of the kernel, which have no memory to wait for; ours would cost ten times the read.
+            read()
+        except OSError:
+            pass
+        try:
+            if not results:
+                _thread.start_new_thread(read, ())
+        except RuntimeError:
+            # The machine has no thread to spare.
+            read()
+        if not done.acquire(timeout=ARGUMENTS_LIMIT_S if len(_STUCK_READS) < 3 else ARGUMENTS_LIMIT_S / 10):
+            _STUCK_READS[pid] = done
+            return UNREADABLE
+        raw = results[0]
+        if isinstance(raw, (FileNotFoundError, ProcessLookupError)):
             return ()
+        if isinstance(raw, OSError):
+            raise raw
         return tuple(part.decode("utf-8", "surrogateescape") for part in raw.split(b"\0")[:-1])
+
+    def is_stuck(self, pid: int, *, wait: float = 0.0) -> bool:
+        """Tell whether ``cmdline`` has given a process up, and its read still hangs after that many seconds."""
+        done = _STUCK_READS.get(pid)
+        if done is None:
+            return False
+        if not done.acquire(timeout=wait):
+            return True
+        _STUCK_READS.pop(pid, None)
+        done.release()
+        return False
 
     def query_socket(self, path: str, request: str, *, is_complete: Callable[[str], bool], timeout: float) -> str:
         """Send a request to a local socket and return the answer, once it is complete or the socket is closed.
@@ -794,6 +880,15 @@ def _make_folder(path: str) -> None:
     except FileExistsError:
         # Another process was faster.
         pass
+
+
+def _detach(kept: int | None) -> None:
+    """Have a forked child leave its parent's process group, and let go of the parent's pipes and other locks."""
+    posix.setsid()
+    null = posix.open("/dev/null", posix.O_RDWR)
+    for fd in map(int, posix.listdir("/proc/self/fd")):
+        if fd not in (null, kept):
+            posix.dup2(null, fd)
 
 
 def _stdin_actions(given: str) -> tuple[list[tuple[Any, ...]], list[int]]:

@@ -12,6 +12,7 @@ from kvmha.host import (
     SIGKILL,
     SIGSTOP,
     SIGTERM,
+    UNREADABLE,
     CommandFailed,
     CommandMissing,
     CommandTimeout,
@@ -188,6 +189,12 @@ class FakeHost(Host):
         finally:
             self._bounds -= 1
 
+    def call_in_child(self, call: Callable[[], object], *, what: str, timeout: float = 2.0, lock: Any = None) -> None:
+        try:
+            self.call_with_timeout(call, what=what, timeout=timeout)
+        except CommandTimeout:
+            raise TimeoutError(110, f"its disk has not answered for {timeout:.0f} s", what) from None
+
     def call_in_parallel(
         self, calls: Sequence[Callable[[], T]], *, what: str, timeout: float
     ) -> list[T | BaseException]:
@@ -325,6 +332,9 @@ class FakeHost(Host):
 
     def cmdline(self, pid: int) -> tuple[str, ...]:
         return self.processes.get(pid, ())
+
+    def is_stuck(self, pid: int, *, wait: float = 0.0) -> bool:
+        return self.cmdline(pid) == UNREADABLE
 
     def query_socket(self, path: str, request: str, *, is_complete: Callable[[str], bool], timeout: float) -> str:
         answer = self.sockets.get(path)

@@ -6,6 +6,9 @@ at the end of the hour (``held_back``). The system's journal has every alert.
 
 from __future__ import annotations
 
+import contextlib
+import functools
+
 from kvmha.host import CommandError
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.units import HOUR_S
@@ -174,7 +177,10 @@ def update_state(
                 if recipient
                 else {**decision[2], **({"to": recipients} if recipients else {})}
             )
-            host.write(path, json.dumps(new_state), mode=0o600)
+            # On a slow disk the write goes on while the alert is sent.
+            with contextlib.suppress(TimeoutError):
+                write = functools.partial(host.write, path, json.dumps(new_state), mode=0o600)
+                host.call_in_child(write, what=path, lock=lock)
             return decision
         except (OSError, TypeError, ValueError, IndexError, AttributeError):
             continue

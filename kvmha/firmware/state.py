@@ -120,7 +120,7 @@ class GuestFirmware:
 
         ``is_trusted`` says that the guest was started by the cluster or came by a live migration.
         """
-        with self._locked():
+        with self._locked() as lock:
             record = self._query_record()
             own = self._read_own()
             last = record.generation if record is not None else 0
@@ -132,10 +132,16 @@ class GuestFirmware:
             for name in self._paths.keys() - own.keys():
                 raise FirmwareError(self._resource, f"no such file: {self._paths[name]}")
             generation, files = self._copies.newest()
-            if files != own or generation < last:
+            is_new = files != own or generation < last
+            if is_new:
                 generation = firmware_copies.next_generation(self._host.wall_clock(), generation, last)
-                self._copies.add(generation, own)
-            self._copies.write_base(generation)
+
+            def keep() -> None:
+                if is_new:
+                    self._copies.add(generation, own)
+                self._copies.write_base(generation)
+
+            self._host.call_in_child(keep, what=self._copies.folder, timeout=self._left() / 2, lock=lock)
             return self._spread(generation, own, record)
 
     def replace(self, files: Mapping[str, bytes]) -> dict[str, str]:
@@ -149,12 +155,12 @@ class GuestFirmware:
             return self._spread(generation, files, record)
 
     @contextlib.contextmanager
-    def _locked(self) -> Iterator[None]:
+    def _locked(self) -> Iterator[int]:
         lock = self._host.lock(f"{LOCK_FOLDER}/{self._uuid}.lock", timeout=self._left() / 2)
         if lock is None:
             raise FirmwareError(self._resource, f"another process is copying its {self.what}")
         try:
-            yield
+            yield lock
         finally:
             self._host.unlock(lock)
 

@@ -49,6 +49,10 @@ PAUSED_BY_IO_ERROR = "paused by an I/O error"
 
 PAUSED_ON_PURPOSE = "paused by an administrator"
 
+STUCK = "is stuck: its QEMU waits in the kernel"
+HANGS = "hangs: its QEMU does not answer libvirt"
+"""In the monitor's reason. Neither has to end by itself, and neither lets the guest shut down."""
+
 RESUMED_FILE = "VirtualDomain-resumed"
 """The state file with the process that on_ioerror=resume has resumed."""
 

@@ -29,6 +29,9 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 PATH = "/var/lib/kvmha/left-disks.json"
+LOCK = "/run/kvmha/left-disks.lock"
+
+WRITE_LIMIT_S = 60.0
 
 ATTRIBUTE = "kvmha-left-disks"
 
@@ -110,15 +113,28 @@ def override(stored: StoredDefinition, marks: Sequence[LeftDisk]) -> StoredDefin
 # ---------------------------------------------------------------------- places
 
 
-def keep(host: Host, new: Sequence[LeftDisk] = ()) -> list[LeftDisk]:
+def keep(host: Host, new: Sequence[LeftDisk] = (), *, wait_s: float = WRITE_LIMIT_S) -> list[LeftDisk]:
     """Keep new marks and those of the other nodes on this node, publish them, and return all."""
     own = _read_file(host, PATH)
     marks = _merge((*own, *_query_nodes(host), *new))
     if marks != own:
         with contextlib.suppress(OSError):
-            host.write(PATH, _format(marks))
+            _write_file(host, marks, wait_s)
     _write_attribute(host, marks)
     return marks
+
+
+def _write_file(host: Host, marks: list[LeftDisk], wait_s: float) -> None:
+    """Write this node's marks, but not past an earlier write that a slow disk still has. Raises OSError."""
+    lock = None
+    with contextlib.suppress(OSError):
+        lock = host.lock(LOCK, timeout=wait_s)
+        if lock is None:
+            return
+    try:
+        host.call_in_child(lambda: host.write(PATH, _format(marks)), what=PATH, timeout=wait_s, lock=lock)
+    finally:
+        host.unlock(lock)
 
 
 def publish(host: Host) -> None:

@@ -16,6 +16,22 @@ start-runs-elsewhere:
   tests:
     - unit/resources/virtual_domain/test_start_checks.py::test_a_guest_that_is_paused_on_a_peer_runs_there
 
+stuck-qemu-of-nobody:
+  harm: a stop succeeds beside a QEMU that cannot be read and may be the guest, which then starts elsewhere too
+  file: resources/virtual_domain/stop.py
+  text: 'if self._doubt:'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_stuck_processes.py::test_a_qemu_that_nothing_names_is_neither_killed_nor_taken_for_absent
+
+stuck-foreign-process:
+  harm: a stuck process of another program is killed for a guest, or fails every stop on its node
+  file: tools/qemu/stuck_process.py
+  text: 'if not name and program and not program.startswith(EMULATORS):'
+  instead: 'if False:'
+  tests:
+    - unit/resources/virtual_domain/test_stuck_processes.py::test_another_program_with_the_noted_id_is_left_alone
+
 probe-without-definition:
   harm: a guest whose definition is absent runs on, and the cluster starts it elsewhere
   file: resources/virtual_domain/guest_name.py
@@ -827,6 +843,21 @@ record-outlasts-full-var:
   instead: 'in (path,)'
   tests:
     - unit/resources/drbd/test_bookkeeping.py::test_a_read_only_var_hides_no_newer_peer
+
+late-record:
+  harm: a slow disk ends an old write, and the newer record of who has written alone is dropped
+  file: resources/drbd/lasting_file.py
+  text: 'if host.read(SPARES + path) == text:'
+  instead: 'if True:'
+  tests:
+    - contract/test_hanging_files.py::test_a_late_write_replaces_no_newer_record
+
+record-before-reboot:
+  harm: a host with a slow /var reboots with an old record, which calls its peer behind
+  file: resources/drbd/stop.py
+  text: 'peer_data_store.wait_for_disk(agent.host, resource, agent.time_left(RESERVE))'
+  tests:
+    - unit/resources/drbd/test_bookkeeping.py::test_a_stop_waits_until_a_slow_disk_has_the_record
 
 unreadable-record:
   harm: a record that may not be read counts as empty, and a resync overwrites data that were written alone

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.sim import invariants
+from tests.sim import hangs, invariants
 from tests.sim.guests import END
 from tests.sim.tools import qemu
 from tests.sim.tools.corosync import Corosync
@@ -115,7 +115,8 @@ def find_cluster(node):
 
 
 def repair_hosts(world):
-    """Give all hosts their controllers, their uplinks and room in /var back."""
+    """Give all hosts their controllers, their uplinks and room in /var back, and end what hangs."""
+    hangs.end_all(world)
     for node in world.nodes.values():
         node.part(Firewall).rejects_migrations = False
         node.mount_shares()

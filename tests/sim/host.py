@@ -6,10 +6,19 @@ import errno
 import os
 import shlex
 
-from kvmha.host import CommandFailed, CommandMissing, CommandTimeout, Completed, Host
+from kvmha.host import (
+    ARGUMENTS_LIMIT_S,
+    NOTE_LIMIT_S,
+    UNREADABLE,
+    CommandFailed,
+    CommandMissing,
+    CommandTimeout,
+    Completed,
+    Host,
+)
 from tests.sim.descriptors import OpenFile, PipeEnd, PipeReader, input_of
 from tests.sim.files import Device, File, Folder, Link, error, is_scratch
-from tests.sim.processes import Thread
+from tests.sim.processes import Process, Thread
 from tests.sim.programs import Exit, NotPlayed
 
 USERS = {"root": 0, "nobody": 65534, "hacluster": 107, "haclient": 113, "libvirt-qemu": 64055, "kvm": 104}
@@ -154,6 +163,31 @@ class NodeHost(Host):
         self.world.wait_until(lambda: all(thread.is_done for thread in threads), max(timeout, 0.001))
         return list(results)
 
+    def call_in_child(self, call, *, what, timeout=NOTE_LIMIT_S, lock=None):
+        parent = self.world.process
+        if parent is None:
+            call()
+            return
+        self.world.check_alive()
+        failures = []
+
+        def play(_child):
+            try:
+                call()
+            except OSError as failure:
+                failures.append(failure)
+
+        streams = (input_of(self.world, ""), PipeEnd(self.world), PipeEnd(self.world))
+        child = Process(self.node, parent.argv, env=parent.env, parent=parent, streams=streams)
+        child.action = getattr(parent, "action", None)
+        if lock is not None:
+            child.keep(parent.fds[lock])
+        child.execute(play)
+        if not self.world.wait_until(lambda: not child.is_alive, timeout):
+            raise TimeoutError(errno.ETIMEDOUT, f"its disk has not answered for {timeout:.0f} s", what)
+        if failures or child.rc:
+            raise error(failures[0].errno if failures else errno.EINTR, what)
+
     def call_watched(self, call, watch, *, interval, what, timeout):
         until = self.now() + timeout
         results = [None]
@@ -172,6 +206,8 @@ class NodeHost(Host):
         """Make the step of a change of a file. Raises OSError if the driver makes it fail."""
         if not is_scratch(path) and self.world.step(f"{verb} {path}"):
             raise error(errno.ENOSPC if verb == "write" else errno.EROFS, path)
+        if path.startswith("/var/") and self.node.var_delay_s and self.world.process:
+            self.world.wait_until(lambda: not self.node.var_delay_s, self.node.var_delay_s)
         entry = self.files.find(path, follow=False)
         if entry and entry.volume and entry.volume.is_read_only:
             raise error(errno.EROFS, path)
@@ -291,7 +327,20 @@ class NodeHost(Host):
     def pids(self):
         return iter(list(self.node.processes))
 
+    def is_stuck(self, pid, *, wait=0.0):
+        process = self.node.processes.get(pid)
+        if process is None or process not in getattr(self.world.process, "given_up", ()):
+            return False
+        return not self.world.wait_until(lambda: not (process.is_stuck and process.is_alive), wait)
+
     def cmdline(self, pid):
+        process = self.node.processes.get(pid)
+        if process is not None and process.is_stuck and self.world.process:
+            given_up = self.world.process.__dict__.setdefault("given_up", set())
+            wait = 0.0 if process in given_up else ARGUMENTS_LIMIT_S
+            given_up.add(process)
+            if self.is_stuck(pid, wait=wait):
+                return UNREADABLE
         argv = self.node.processes[pid].argv if pid in self.node.processes else ()
         # The kernel puts a script's interpreter first.
         return (

@@ -36,6 +36,9 @@ class Parts:
 class Node(Parts):
     """A machine. Its parts may have the methods ``boot``, ``power_off`` and ``network_changed``."""
 
+    var_delay_s = 0.0
+    """What a change of a file in /var takes."""
+
     def __init__(self, world, name, addresses=()):
         self.world = world
         self.name = name

@@ -30,6 +30,9 @@ class Process:
     is_background = False
     """Whether a timer or a path unit has started it."""
 
+    is_stuck = False
+    """Whether a read of its arguments waits."""
+
     has_terminal = False
     """Whether a person sits at its input, who confirms what it asks."""
 

@@ -7,6 +7,8 @@ import contextlib
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.guest_identity import effective_params, read_guest_identity
 from kvmha.host import CommandError, Host
+from kvmha.nodes import own_name
+from kvmha.nodes.access import NodeAccess
 from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain.definition import parse_domain
 from kvmha.tools.libvirt import LibvirtError, domain_log
@@ -36,6 +38,7 @@ class RunningGuest:
 
     def __init__(self, host: Host, live: Cib, name: str, node: str) -> None:
         self._host = host
+        self._node = node
         self._uri = libvirt_access.node_uri(host, effective_params(live, name), node)
         self._identity = find_identity(host, live, name)
         self._number = None
@@ -76,7 +79,7 @@ class RunningGuest:
     def query_ending(self) -> str:
         """Return how the run has ended.
 
-        It is UNKNOWN if libvirt did not answer before: that takes the end by an agent's signal for a shutdown.
+        It is UNKNOWN if libvirt did not answer before.
         """
         if self._number is None:
             return UNKNOWN
@@ -89,5 +92,22 @@ class RunningGuest:
         except CommandError:
             return UNKNOWN
         # The next run may have begun.
-        reason = domain_log.parse_end_reason(tail) or domain_log.parse_end_reason(tail.rpartition(domain_log.START)[0])
-        return ENDINGS.get(reason, UNKNOWN)
+        if not domain_log.parse_end_reason(tail):
+            tail = tail.rpartition(domain_log.START)[0]
+        ending = ENDINGS.get(domain_log.parse_end_reason(tail), UNKNOWN)
+        sender = domain_log.parse_signal_sender(tail)
+        return self._judge_signal(*sender) if ending == SHUTDOWN and sender is not None else ending
+
+    def _judge_signal(self, pid: int, program: str) -> str:
+        """Return the ending of a QEMU that got a signal: only libvirt's follows a shutdown of the guest."""
+        if program != domain_log.UNNAMED:
+            return SHUTDOWN if program.rpartition("/")[2] in domain_log.DAEMONS else POWER_CUT
+        argv = ("grep", "-hs", "", *domain_log.DAEMON_PID_FILES)
+        try:
+            access = NodeAccess(self._host, own_name(self._host))
+            daemons = access.run(self._node, *argv, timeout=libvirt_access.LIBVIRT_TIMEOUT_S, ok=None).out.split()
+        except (CommandError, OSError):
+            return UNKNOWN
+        if not daemons:
+            return UNKNOWN
+        return SHUTDOWN if str(pid) in daemons else POWER_CUT

@@ -1,4 +1,4 @@
-"""The line "guests" of the status: guest agents that are connected and silent, as after a kernel panic.
+"""The line "guests" of the status: silent guest agents, as after a kernel panic, and QEMUs that owe libvirt an answer.
 
 They are asked only for a status, so an idle cluster does nothing for this.
 """
@@ -24,6 +24,9 @@ from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.pacemaker.cib import Cib, Resource
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
+QEMU = "QEMU"
+AGENT = "guest agent"
+
 INTERVAL_S = 60.0
 """Seconds between two rounds of pings, for a status that is kept up to date."""
 
@@ -38,40 +41,44 @@ class GuestAgents:
 
     def __init__(self) -> None:
         self._asked_at = -math.inf
-        self._silent: set[str] = set()
+        self._silent: dict[str, str] = {}
 
     def gather_points(
         self, host: Host, live: Cib, status: ClusterStatus, answers: LibvirtAnswers
     ) -> tuple[ProtectionPoint, ...]:
-        """Return one point with the guests whose agents are silent; none if there are none."""
+        """Return one point with the guests whose agents or QEMUs are silent; none if there are none."""
         by_node = {node: list(_list_guests(live, status, answers, node)) for node in answers.answered}
         if host.now() - self._asked_at >= INTERVAL_S:
             self._silent = _find_silent(host, live, by_node)
             self._asked_at = host.now()
-        self._silent &= {guest.id for guests in by_node.values() for guest in guests}
+        running = {guest.id for guests in by_node.values() for guest in guests}
+        self._silent = {name: part for name, part in self._silent.items() if name in running}
         names = tuple(sorted(self._silent))
         if not names:
             return ()
-        problem = "its guest agent does not answer" if len(names) == 1 else "their guest agents do not answer"
+        problems = []
+        for part in (QEMU, AGENT):
+            if hit := [name for name in names if self._silent[name] == part]:
+                problem = f"its {part} does not answer" if len(hit) == 1 else f"their {part}s do not answer"
+                problems.append(f"{format_first_three(hit)}: {problem}")
         remedy = advise(f"kvmha guest restart {names[0]} --force", condition="if its console shows that it hangs:")
-        message = f"{format_first_three(names)}: {problem}"
-        return (ProtectionPoint(name="guests", level=REDUCED, said=message, remedy=remedy, guests=names),)
+        return (ProtectionPoint(name="guests", level=REDUCED, said="; ".join(problems), remedy=remedy, guests=names),)
 
 
 def _list_guests(live: Cib, status: ClusterStatus, answers: LibvirtAnswers, node: str) -> Iterator[Resource]:
-    """Yield the guests that execute on a node, and whose silence counts."""
+    """Yield the guests that execute on a node."""
     for name, copies in answers.copies.items():
         resource = live.resource(name)
         seen = status.resource(name)
         if resource is None or seen is None or seen.pending or node not in copies:
             continue
-        guest = live.effective(resource)
-        if copies[node].state == "running" and guest.params.get("on_agent_silent") != guest_state.RUNNING:
-            yield guest
+        if copies[node].state == "running":
+            yield live.effective(resource)
 
 
-def _find_silent(host: Host, live: Cib, by_node: dict[str, list[Resource]]) -> set[str]:
-    silent: set[str] = set()
+def _find_silent(host: Host, live: Cib, by_node: dict[str, list[Resource]]) -> dict[str, str]:
+    """Return by guest what is silent: QEMU or AGENT."""
+    silent: dict[str, str] = {}
 
     def ping(uri: str, guests: list[Resource]) -> None:
         connection = libvirt.Libvirt(host, uri, lambda: TIMEOUT_S)
@@ -79,9 +86,13 @@ def _find_silent(host: Host, live: Cib, by_node: dict[str, list[Resource]]) -> s
             identity = find_identity(host, live, guest.id)
             is_connected = functools.partial(_is_connected, connection, identity)
             with contextlib.suppress(CommandError):
+                if connection.is_qemu_silent(identity):
+                    silent[guest.id] = QEMU
+                elif guest.params.get("on_agent_silent") == guest_state.RUNNING:
+                    continue
                 # The agent may end on purpose meanwhile, as in a reboot.
-                if is_connected() and connection.agent_error(identity) and is_connected():
-                    silent.add(guest.id)
+                elif is_connected() and connection.agent_error(identity) and is_connected():
+                    silent[guest.id] = AGENT
 
     all_guests = [guest for guests in by_node.values() for guest in guests]
     uris = choose_uris(host, all_guests, list(by_node)) if all_guests else {}

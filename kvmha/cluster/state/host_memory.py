@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 
-from kvmha.host import Host
+from kvmha.host import UNREADABLE, Host
 from kvmha.policy.host_facts import GuestMemory, HugePagePool
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.linux import meminfo, process_memory
@@ -18,8 +18,8 @@ def gather_guest_memory(host: Host, pids: Mapping[str, int], numa_nodes: int) ->
     for guest, pid in sorted(pids.items()):
         try:
             resident_kib, swapped_kib = process_memory.read_sizes(host, pid)
-            # The kernel would be long about a larger one, and the guest might feel it.
-            is_small = resident_kib <= qemu_memory.LARGEST_KIB
+            # The kernel would be long about a larger one, and the guest might feel it. A stuck one never answers.
+            is_small = resident_kib <= qemu_memory.LARGEST_KIB and host.cmdline(pid) != UNREADABLE
             huge_kib = process_memory.read_huge_kib(host, pid) if is_small else None
             by_node = process_memory.read_by_numa_node(host, pid, numa_nodes) if is_small and numa_nodes > 1 else ()
         except (FileNotFoundError, ProcessLookupError):

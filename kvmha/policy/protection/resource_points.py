@@ -14,7 +14,7 @@ from kvmha.policy import (
 )
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, INFINITY, ClusterSnapshot, FailedOperation
 from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
-from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
+from kvmha.policy.guest_state import HANGS, PAUSED_ON_PURPOSE, STUCK
 from kvmha.policy.placement.node_attributes import has_unchecked_pages
 from kvmha.policy.protection.guests import as_watched
 from kvmha.policy.protection.records import (
@@ -142,6 +142,8 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
     failures = [each for each in snapshot.failures if each.resource == name]
     is_blocked = resource is not None and resource.is_blocked
     if not is_blocked and all(each.rc in DEGRADED for each in failures):
+        if any(HANGS in each.reason or STUCK in each.reason for each in failures):
+            return advise(f"kvmha guest restart {name} --force", condition="if its console shows that it hangs:")
         is_paused = any(each.reason.endswith(ENDED_BY_RESUME) for each in failures)
         # Any other remark of a monitor ends with its cause.
         return "then " + advise(f"kvmha guest resume {name}") if is_paused else ""

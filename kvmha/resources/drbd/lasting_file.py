@@ -1,18 +1,29 @@
-"""The records and marks of a replica in /var, which may be full or read-only.
+"""The records and marks of a replica in /var, which may be full, read-only or slow.
 
-Invariant: what was written last is what is read. If /var takes no new file, the text goes to a spare in /run, and over
-the old file in place, where it outlasts a reboot. The monitor saves the spare when there is room again. A file that
-cannot be read is never taken for an empty one.
+Invariant: what was written last is what is read, and an older text never replaces a newer one on the disk. A text goes
+to a spare in /run first. One process at a time, the *saver*, takes it to /var, and removes the spare only if that is
+still what it has saved. It goes on when its action has ended, so that no record reaches the disk later than if the
+action had waited. If /var takes no new file, the saver writes over the old one in place, where it outlasts a reboot,
+and the monitor tries again. A file that cannot be read is never taken for an empty one.
 """
 
 from __future__ import annotations
 
+import errno
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from kvmha.host import Host
 
 SPARES = "/run/kvmha/drbd-spare"
 """The path of the file itself follows."""
+
+LOCKS = "/run/kvmha/drbd-locks"
+
+WAIT_S = 3.0
+"""Seconds that a change waits for the disk; a monitor has twenty."""
 
 
 def exists(host: Host, path: str) -> bool:
@@ -41,34 +52,88 @@ def describe_error(error: OSError) -> str:
 
 
 def write(host: Host, path: str, text: str) -> None:
-    """Replace a file's text. Raises OSError if it can be kept nowhere."""
+    """Replace a file's text, and wait some seconds for the disk. Raises OSError if it can be kept nowhere."""
+    lock = _lock_spare(host, path)
     try:
-        host.write(path, text, mode=0o600)
-    except OSError as error:
         has_spare = _try_to_write(host, SPARES + path, text)
-        is_in_place = _try_to_overwrite(host, path, text)
-        if has_spare:
-            return
-        if not is_in_place:
-            raise error from None
-    _remove_existing(host, SPARES + path)
+    finally:
+        host.unlock(lock)
+    if has_spare:
+        save_spare(host, path, wait_s=WAIT_S)
+    else:
+        _change_on_disk(host, path, lambda: _write_without_spare(host, path, text), WAIT_S)
 
 
 def remove(host: Host, path: str) -> None:
     """Remove a file. Raises OSError."""
-    _remove_existing(host, path)
+    if exists(host, path):
+        _change_on_disk(host, path, lambda: _remove_existing(host, path), WAIT_S)
+        _remove_existing(host, SPARES + path)
+
+
+def save_spare(host: Host, path: str, *, wait_s: float = 0.0) -> None:
+    """Have a spare moved to its place, if there is one, and wait that long for it."""
+    if not host.exists(SPARES + path):
+        return
+    try:
+        _change_on_disk(host, path, lambda: _save(host, path), wait_s)
+    except OSError:
+        pass
+
+
+def _change_on_disk(host: Host, path: str, change: Callable[[], None], wait_s: float) -> None:
+    """Make a change as the file's saver. Raises OSError, also if it is not done in time."""
+    deadline = host.now() + wait_s
+    try:
+        lock = host.lock(_lock_path(path, "saver"), timeout=wait_s)
+    except OSError:
+        # /run cannot be written.
+        lock = None
+    else:
+        if lock is None:
+            raise TimeoutError(errno.ETIMEDOUT, "its disk still writes an earlier change", path)
+    try:
+        host.call_in_child(change, what=path, timeout=max(deadline - host.now(), 0.0), lock=lock)
+    finally:
+        host.unlock(lock)
+
+
+def _save(host: Host, path: str) -> None:
+    """Save the spare, and each one that is written meanwhile. Raises OSError."""
+    while host.exists(SPARES + path):
+        text = host.read(SPARES + path)
+        try:
+            host.write(path, text, mode=0o600)
+        except OSError:
+            if host.read(path).rstrip("\n") != text.rstrip("\n"):
+                host.overwrite(path, text)
+            raise
+        lock = _lock_spare(host, path)
+        try:
+            if host.read(SPARES + path) == text:
+                host.remove(SPARES + path)
+        finally:
+            host.unlock(lock)
+
+
+def _write_without_spare(host: Host, path: str, text: str) -> None:
+    try:
+        host.write(path, text, mode=0o600)
+    except OSError:
+        if not _try_to_overwrite(host, path, text):
+            raise
     _remove_existing(host, SPARES + path)
 
 
-def save_spare(host: Host, path: str) -> None:
-    """Move a spare to its place, if there is one and that works."""
+def _lock_path(path: str, subject: str) -> str:
+    return f"{LOCKS}/{'.'.join(path.split('/')[-2:])}.{subject}"
+
+
+def _lock_spare(host: Host, path: str) -> int | None:
     try:
-        text = host.read(SPARES + path)
-        host.write(path, text, mode=0o600)
-        if host.read(SPARES + path) == text:
-            host.remove(SPARES + path)
+        return host.lock(_lock_path(path, "spare"), timeout=WAIT_S)
     except OSError:
-        pass
+        return None
 
 
 def _try_to_write(host: Host, path: str, text: str) -> bool:

@@ -28,7 +28,7 @@ def end_copies(agent: Agent, replica: Replica) -> None:
     """End kvmha's own copies from or to the devices. They can take hours, and the node would be fenced for them."""
 
     def is_copy(pid: int) -> bool:
-        return COPY_MARK in agent.host.cmdline(pid) and is_open_in(agent.host, pid, replica)
+        return is_open_in(agent.host, pid, replica) and COPY_MARK in agent.host.cmdline(pid)
 
     for pid in filter(is_copy, sorted(agent.host.pids())):
         agent.report.log(f"{replica.resource}: ending kvmha's copy of a disk (pid {pid}) to demote", warning=True)

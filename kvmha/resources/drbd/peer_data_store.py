@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 
 FOLDER = "/var/lib/kvmha/drbd"
 
+COMMAND_WAIT_S = 60.0
+"""Seconds in which an administrator's decision should reach a slow disk."""
+
 UNKNOWN = "-"
 """Stands for an unknown life."""
 
@@ -80,8 +83,16 @@ def parse(text: str) -> PeerDataAccount:
 
 
 def write(host: Host, resource: str, account: PeerDataAccount) -> None:
-    """Write the file, to the disk before this returns if that can be written. Raises OSError."""
+    """Write the file, to the disk before this returns unless that is slow or cannot be written. Raises OSError."""
     lasting_file.write(host, path(resource), render(account))
+
+
+def wait_for_disk(host: Host, resource: str, seconds: float) -> None:
+    """Wait until a slow disk has the file, where a reboot may follow.
+
+    After a reboot only "behind" allows a promotion. So what must not be lost is a record that takes this word back.
+    """
+    lasting_file.save_spare(host, path(resource), wait_s=seconds)
 
 
 def render(account: PeerDataAccount) -> str:
@@ -100,6 +111,7 @@ def accept_loss(host: Host, resource: str, peers: tuple[str, ...], *, life: str,
     from kvmha.policy.peer_data import accept_data_loss
 
     write(host, resource, accept_data_loss(read(host, resource), peers, life=life, now=now))
+    wait_for_disk(host, resource, COMMAND_WAIT_S)
 
 
 def give_up_data(host: Host, resource: str, peers: tuple[str, ...], now: float) -> None:
@@ -107,6 +119,7 @@ def give_up_data(host: Host, resource: str, peers: tuple[str, ...], now: float) 
     from kvmha.policy import peer_data
 
     write(host, resource, peer_data.give_up_data(read(host, resource), peers, now=now))
+    wait_for_disk(host, resource, COMMAND_WAIT_S)
 
 
 def set_behind_fenced(host: Host, resource: str, peers: tuple[str, ...], now: float) -> None:

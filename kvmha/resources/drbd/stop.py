@@ -7,7 +7,15 @@ from kvmha.host import CommandError, CommandFailed
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.replica import PRIMARY
-from kvmha.resources.drbd import cluster_nodes, demote, openers, peer_notice, promotion_score, replica_state
+from kvmha.resources.drbd import (
+    cluster_nodes,
+    demote,
+    openers,
+    peer_data_store,
+    peer_notice,
+    promotion_score,
+    replica_state,
+)
 from kvmha.tools.drbd import commands
 
 TYPE_CHECKING = False
@@ -45,6 +53,7 @@ def stop_replica(agent: Agent) -> int:
             _leave_dependent_peer(agent, replica)
         agent.host.sleep(RETRY_INTERVAL)
     _clean_up(agent, resource, notice=notice, was_up=True)
+    peer_data_store.wait_for_disk(agent.host, resource, agent.time_left(RESERVE))
     return codes.SUCCESS
 
 

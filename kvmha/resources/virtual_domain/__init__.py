@@ -18,6 +18,7 @@ accepted and never answered, the guest counts as possibly running until libvirt 
 from __future__ import annotations
 
 from kvmha import HELD_MARKS
+from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
@@ -41,6 +42,9 @@ CODES = {
     guest_state.FAILED: codes.ERR_GENERIC,
     guest_state.STOPPED: codes.NOT_RUNNING,
 }
+
+STUCK_S = 4.0
+"""Seconds that a guest's own QEMU gets beyond the limit for the arguments of any process."""
 
 
 class VirtualDomain(Agent):
@@ -134,6 +138,10 @@ class VirtualDomain(Agent):
                 return code
         if self.param("on_ioerror") == guest_state.RESUME and status.state in guest_state.AWAKE:
             started_domains.forget_resume(self.host, self.env.instance)
+        if status.state in guest_state.AWAKE and self.host.is_stuck(
+            status.pid, wait=min(STUCK_S, self.time_left() / 4)
+        ):
+            return self.degraded(f"{guest.label} {guest_state.STUCK} (process {status.pid})")
         if self.env.check_level >= 10 and status.state in guest_state.AWAKE:
             from kvmha.resources.virtual_domain import deep_monitor
 
@@ -144,7 +152,12 @@ class VirtualDomain(Agent):
         process = self.host.process(status.pid)
         if process is not None and process.state in "Tt":
             return self.degraded(f"{guest.label} is frozen: its QEMU is stopped by a signal (kill -CONT {status.pid})")
-        return self.monitor_surroundings(guest, started)
+        code = self.monitor_surroundings(guest, started)
+        if code == codes.SUCCESS and qemu_process.is_main_loop_waiting(self.host, status.pid, process):
+            from kvmha.resources.virtual_domain import hung_qemu
+
+            return hung_qemu.monitor_main_loop(self, guest, status.pid)
+        return code
 
     def find_outer_fault(self, guest: GuestIdentity) -> str:
         """Return a fault outside of a guest that can make it fail, and that a restart does not end; or nothing."""
@@ -220,7 +233,10 @@ class VirtualDomain(Agent):
         if guest is None:
             guest_name.stop_unidentified(self)
         else:
-            guest = guest_name.current_identity(self, guest)
+            try:
+                guest = guest_name.current_identity(self, guest)
+            except CommandTimeout as error:
+                self.report.log(f"stopping {guest.label}: waiting, as {error}", warning=True)
             wait = self.find_wait(guest)
             GuestStop(self, guest, has_never_run=wait is not None and wait.cancel()).run()
             if self.host.exists(state_file.path(firmware_watch.STATE_FILE, self.env.instance)):

@@ -127,8 +127,8 @@ def record_known_guest(agent: VirtualDomain, guest: GuestIdentity) -> None:
     path = f"{KNOWN_FOLDER}/{agent.env.instance}"
     text = f"source={agent.source}\nname={guest.name}\nuuid={guest.uuid}\n"
     try:
-        agent.host.call_with_timeout(lambda: agent.host.write(path, text), what=path, timeout=agent.time_left() * 0.1)
-    except (OSError, CommandTimeout) as error:
+        agent.host.write_note(path, text)
+    except OSError as error:
         agent.report.log(f"{guest.label}: cannot record its name and UUID: {error}", warning=True)
 
 

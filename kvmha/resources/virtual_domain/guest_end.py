@@ -37,8 +37,6 @@ LOOKS_LIKE_SHUTDOWN = {
 }
 """What a definition may have by which a guest that is meant to run ends with the same line in the log."""
 
-DAEMON_PID_FILES = ("/run/libvirtd.pid", "/run/virtqemud.pid")
-
 
 def monitor_ended(agent: VirtualDomain, guest: GuestIdentity) -> int:
     """Return the exit code of a recurring monitor for a guest that the cluster has started here, and that is gone."""
@@ -81,11 +79,11 @@ def _report(agent: VirtualDomain, reason: str) -> int:
 
 def _is_libvirt(agent: VirtualDomain, pid: int, program: str) -> bool:
     """Tell whether a process is libvirt's daemon; a confined QEMU may not have found its name."""
-    for path in DAEMON_PID_FILES:
+    for path in domain_log.DAEMON_PID_FILES:
         with contextlib.suppress(OSError):
             if agent.host.read(path).strip() == str(pid):
                 return True
-    return program.rpartition("/")[2] in ("libvirtd", "virtqemud")
+    return program.rpartition("/")[2] in domain_log.DAEMONS
 
 
 def _describe_shutdown(agent: VirtualDomain) -> str:

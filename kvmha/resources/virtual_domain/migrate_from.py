@@ -70,11 +70,9 @@ def _find_arrived_guest(agent: VirtualDomain) -> GuestIdentity:
         return marked
     expected = agent.find_guest()
     others = started_domains.read_others(host, instance)
-    running = [qemu_process.guest_of_process(host, pid) for pid in qemu_process.find_all_processes(host)]
+    running = qemu_process.find_guests(host).values()
     unclaimed = [
-        guest
-        for guest in running
-        if guest is not None and not any(qemu_process.is_same_guest(guest, other.guest) for other in others)
+        guest for guest in running if not any(qemu_process.is_same_guest(guest, other.guest) for other in others)
     ]
     if expected is not None:
         # By its process, as a definition of the same UUID may have another name by now.

@@ -77,7 +77,7 @@ def merge(*lists: tuple[PastMigration, ...]) -> tuple[PastMigration, ...]:
 
 def write(host: Host, resource: str, migrations: tuple[PastMigration, ...]) -> None:
     """Write the file of a resource. Raises OSError."""
-    host.write(_path(resource), render(migrations) + "\n")
+    host.write_note(_path(resource), render(migrations) + "\n")
 
 
 def _path(resource: str) -> str:

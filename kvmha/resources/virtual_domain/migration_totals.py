@@ -64,7 +64,7 @@ def record(host: Host, resource: str, migration: PastMigration) -> None:
     """Count a migration. Raises OSError."""
     import json
 
-    host.write(_path(resource), json.dumps(plain(add_migration(read(host, resource), migration))) + "\n")
+    host.write_note(_path(resource), json.dumps(plain(add_migration(read(host, resource), migration))) + "\n")
 
 
 def read_all(host: Host) -> dict[str, MigrationTotals]:

@@ -116,7 +116,7 @@ def _mark_left_disks(
                 revision=ANY_REVISION,
                 changed_at=agent.host.wall_clock(),
             )
-            left_disks.keep(agent.host, [mark])
+            left_disks.keep(agent.host, [mark], wait_s=agent.time_left() / 10)
             left_disks.write_beside(agent.host, mark)
 
 

@@ -15,7 +15,7 @@ the guest; a start here comes after that fencing. A failed stop would have the o
 
 from __future__ import annotations
 
-from kvmha.host import SIGCONT, SIGKILL, SIGTERM, CommandError
+from kvmha.host import SIGCONT, SIGKILL, SIGTERM, CommandError, CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.resources.virtual_domain.libvirt_retry import LibvirtRetry
@@ -120,6 +120,7 @@ class GuestStop:
         self._is_libvirt_away = False
         self._has_saved = False
         self._process_handles: dict[int, int] = {}
+        self._doubt = ""
 
     def run(self) -> None:
         """Stop the guest. Raises OcfError if it is not provably absent when the time is up."""
@@ -355,7 +356,12 @@ class GuestStop:
         A process that is ending has no arguments any more by which it could be recognised, and may still have its
         disks open and writes under way, for as long as the storage hangs.
         """
-        pids = qemu_process.find_processes(self.host, self.guest)
+        try:
+            pids = qemu_process.find_processes(self.host, self.guest)
+            self._doubt = ""
+        except CommandTimeout as error:
+            pids = []
+            self._doubt = str(error)
         for pid in pids:
             if pid not in self._process_handles:
                 self._process_handles[pid] = self.host.hold(pid)
@@ -379,6 +385,8 @@ class GuestStop:
         for pid, handle in self._process_handles.items():
             if not self.host.is_over(handle):
                 return f"{name}: still ending as process {pid}, with its disks possibly open{self._why_unkillable(pid)}"
+        if self._doubt:
+            return f"{name}: {self._doubt}"
         try:
             domain = self.libvirt.domain(self.guest, limit=PROOF_LIMIT if self._skips_libvirt else CALL_LIMIT)
         except LibvirtUnreachable as error:

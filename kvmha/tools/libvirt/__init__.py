@@ -257,14 +257,17 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
 
         return self._on_domain(guest, query, limit=AGENT_LIMIT)
 
+    def is_qemu_silent(self, guest: GuestIdentity) -> bool:
+        """Tell whether libvirt has been waiting for an answer of a guest's QEMU for long. QEMU is not asked."""
+        return bool(self._on_domain(guest, _count_unanswered_s))
+
     def qemu_error(self, guest: GuestIdentity) -> str:
         """Ask QEMU something through libvirt, which has just answered; return words about its silence, or nothing."""
 
         def query(libvirt: Any, domain: Any) -> str:
-            state, _details, for_ms = domain.controlInfo()
-            if state == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED and for_ms >= QEMU_LIMIT * 1000:
+            if seconds := _count_unanswered_s(libvirt, domain):
                 # One more question would only take one more of the daemon's threads.
-                return f"QEMU has not answered libvirt for {for_ms // 1000} s"
+                return f"QEMU has not answered libvirt for {seconds} s"
             # What costs QEMU least among all that libvirt passes on to it.
             domain.connect().domainListGetStats([domain], libvirt.VIR_DOMAIN_STATS_IOTHREAD, 0)
             return ""
@@ -387,6 +390,12 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
             return parse_counters(stats[0][1], time.monotonic()) if stats else None
 
         return self._call(query)
+
+
+def _count_unanswered_s(libvirt: Any, domain: Any) -> int:
+    """Return for how long QEMU has owed libvirt an answer, as virsh domcontrol does; 0 below QEMU_LIMIT."""
+    state, _details, for_ms = domain.controlInfo()
+    return int(for_ms // 1000) if state == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED and for_ms >= QEMU_LIMIT * 1000 else 0
 
 
 def _describe(domain: Any) -> Domain:

@@ -23,6 +23,12 @@ NEVER_RAN_REASONS = ("failed",)
 guest that somebody destroys.
 """
 
+DAEMONS = ("libvirtd", "virtqemud")
+DAEMON_PID_FILES = ("/run/libvirtd.pid", "/run/virtqemud.pid")
+
+UNNAMED = "<unknown process>"
+"""What a confined QEMU calls the sender of a signal."""
+
 LOAD_FAILED = "load of migration failed"
 """QEMU's last words when it could not take a guest's state: it ends by itself then, and libvirt calls that a crash."""
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from kvmha.host import UNREADABLE, CommandTimeout
 from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK, GuestIdentity, GuestState
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from kvmha.host import Host
+    from kvmha.host import Host, Process
 
 STATUS_FOLDER = "/run/libvirt/qemu"
 """Where libvirt's QEMU driver keeps the status of active domains, monolithic and modular daemons alike."""
@@ -75,6 +76,9 @@ NOT_QEMU = frozenset(
 )
 """Programs, without the digits of their version, that may be given a guest's arguments and are not its QEMU."""
 
+WAITS = ("futex", "pipe", "fifo", "partner", "unix_", "sk_wait", "wait_woken", "request_wait", "lock_inode")
+"""Parts of the names of kernel functions in which a thread waits for one thing. A main loop at rest waits in poll."""
+
 HEAD_BYTES = 4096
 """Bytes. The element that we read is the first of the file, below a comment of a few lines."""
 
@@ -139,7 +143,7 @@ def read_status(host: Host, guest: GuestIdentity) -> GuestState | None:
         return None
     status = _read_noted_state(host, name)
     # What libvirt noted needs no look at the program: it is QEMU, whatever it is called.
-    process_guest = parse_cmdline(host.cmdline(status.pid)) if status is not None and status.pid else None
+    process_guest = _identify(host, status.pid) if status is not None and status.pid else None
     return status if process_guest is not None and is_same_guest(guest, process_guest) else None
 
 
@@ -155,7 +159,7 @@ def find_marked_guest(host: Host, resource: str) -> GuestIdentity | None:
             continue
         element = _find_mark(text)
         status = parse_status(text) if _attribute(element, "name") == resource else None
-        process_guest = parse_cmdline(host.cmdline(status.pid)) if status is not None and status.pid else None
+        process_guest = _identify(host, status.pid) if status is not None and status.pid else None
         if process_guest is not None and process_guest.uuid == _attribute(element, "uuid"):
             return process_guest
     return None
@@ -321,13 +325,36 @@ def _read_path(element: str) -> str:
     return path
 
 
+def is_main_loop_waiting(host: Host, pid: int, process: Process | None) -> bool:
+    """Tell whether QEMU's main thread waits for something else than events just now (proc_pid_wchan(5))."""
+    if process is not None and process.state == "D":
+        return True
+    try:
+        function = host.read(f"/proc/{pid}/wchan")
+    except OSError:
+        return False
+    return any(part in function for part in WAITS)
+
+
 def guest_of_process(host: Host, pid: int) -> GuestIdentity | None:
-    """Return whose QEMU a process is, or may be; None for one that is certainly nobody's."""
-    guest = parse_cmdline(host.cmdline(pid))
+    """Return whose QEMU a process is, or may be; None for one that is certainly nobody's.
+
+    Raises CommandTimeout for a QEMU that is stuck, and may be anybody's.
+    """
+    guest = _identify(host, pid)
     if guest is None or may_be_qemu(host.exe(pid)):
         return guest
     status = _read_noted_state(host, guest.name)
     return guest if status is not None and status.pid == pid else None
+
+
+def _identify(host: Host, pid: int) -> GuestIdentity | None:
+    arguments = host.cmdline(pid)
+    if arguments != UNREADABLE:
+        return parse_cmdline(arguments)
+    from kvmha.tools.qemu import stuck_process
+
+    return stuck_process.identify(host, pid)
 
 
 def may_be_qemu(exe: str) -> bool:
@@ -341,8 +368,12 @@ def may_be_qemu(exe: str) -> bool:
 
 
 def is_process_of_guest(host: Host, pid: int, guest: GuestIdentity) -> bool:
-    """Tell whether a process is this guest's QEMU now, or may be."""
+    """Tell whether a process is this guest's QEMU now, or may be. Raises CommandTimeout if nothing tells."""
     process_guest = guest_of_process(host, pid) if pid else None
+    if process_guest is not None and not process_guest.uuid and not guest.name:
+        from kvmha.tools.qemu import stuck_process
+
+        raise stuck_process.make_doubt(pid)
     return process_guest is not None and is_same_guest(guest, process_guest)
 
 
@@ -350,35 +381,53 @@ def find_processes(host: Host, guest: GuestIdentity) -> list[int]:
     """Return the ids of all QEMU processes of a guest on this node, by looking at every process.
 
     One that is ending has lost its arguments and may still have its disks open: it counts where libvirt noted its id.
+    Raises CommandTimeout if there is none, but a stuck QEMU that may be the guest's.
     """
-    return [pid for pid in host.pids() if is_process_of_guest(host, pid, guest)] or _find_ending_process(host, guest)
+    pids = []
+    doubt = None
+    for pid in host.pids():
+        try:
+            if is_process_of_guest(host, pid, guest):
+                pids.append(pid)
+        except CommandTimeout as error:
+            doubt = error
+    pids = pids or _find_ending_process(host, guest)
+    if doubt is not None and not pids:
+        raise doubt
+    return pids
 
 
 def complete_identity(host: Host, guest: GuestIdentity) -> GuestIdentity:
     """Return the name and the UUID of a guest, as its process has them where one is not known."""
     if guest.name and guest.uuid:
         return guest
+    return next((other for other in find_guests(host).values() if is_same_guest(guest, other)), guest)
+
+
+def find_guests(host: Host) -> dict[int, GuestIdentity]:
+    """Return the guests on this node by their QEMU processes. It proves no absence: a stuck QEMU may be left out."""
+    guests = {}
     for pid in host.pids():
-        process_guest = guest_of_process(host, pid)
-        if process_guest is not None and is_same_guest(guest, process_guest):
-            return process_guest
-    return guest
+        try:
+            guest = guest_of_process(host, pid)
+        except CommandTimeout:
+            continue
+        if guest is not None:
+            guests[pid] = guest
+    return guests
 
 
 def find_all_processes(host: Host) -> list[int]:
-    """Return the ids of all QEMU processes of all guests on this node."""
-    return [pid for pid in host.pids() if guest_of_process(host, pid) is not None]
+    """Return the ids of the QEMU processes of those guests."""
+    return list(find_guests(host))
 
 
 def find_guests_and_proofs(host: Host) -> tuple[list[int], list[int]]:
     """Return the QEMU processes of guests, and those of guests that were started from a backup to prove it."""
     guests: list[int] = []
     proofs: list[int] = []
-    for pid in find_all_processes(host):
-        guest = parse_cmdline(host.cmdline(pid))
-        # It may have ended since.
-        if guest is not None:
-            (proofs if guest.is_proof else guests).append(pid)
+    for pid, guest in find_guests(host).items():
+        (proofs if guest.is_proof else guests).append(pid)
     return guests, proofs
 
 

@@ -83,8 +83,11 @@ def jobStats(domain, flags=0):
 
 
 @call(virConnect)
-def domainListGetStats(connection, handles, _kinds, _flags):
+def domainListGetStats(connection, handles, kinds, _flags):
     domains = [(handle, connection.daemon.domains.get(handle.UUIDString())) for handle in handles]
+    for _handle, domain in domains:
+        if domain and domain.qemu and kinds == VIR.DOMAIN_STATS_IOTHREAD:
+            domain.wait_for_monitor()
     return [(handle, _count(domain)) for handle, domain in domains if domain]
 
 

@@ -85,7 +85,7 @@ class Domain:
         qemu = self.running()
         if qemu.is_silent(question):
             qemu.asked_at = self.world.clock
-            qemu.when_thawed(setattr, qemu, "asked_at", None)
+            qemu.when_answering(setattr, qemu, "asked_at", None)
             self.world.wait_until(lambda: qemu.asked_at is None)
         return self.running()
 
@@ -231,6 +231,8 @@ class Domain:
     def qemu_ended(self, qemu):
         if self.daemon.is_running and qemu is self.qemu:
             reason = {"terminated": "shutdown"}.get(qemu.end_reason, qemu.end_reason)
+            if qemu.signal_sender:
+                self.log("qemu-system-x86_64: terminating on signal 15 from pid {} ({})".format(*qemu.signal_sender))
             self.log(f"shutting down, reason={reason}")
             self.clean_up(reason)
             libvirt_hooks.release(self.node, qemu.definition)

@@ -107,6 +107,12 @@ class Qemu:
     ``qemu_ended``.
     """
 
+    has_hung_loop = False
+    """Whether its main loop waits for something that only a signal interrupts."""
+
+    signal_sender = None
+    """The id and the program of the process whose signal has ended it."""
+
     def __init__(self, node, definition, observer, *, is_incoming=False):
         """Start it paused, without disks."""
         self.node = node
@@ -164,6 +170,8 @@ class Qemu:
 
     def is_silent(self, question=PLAIN):
         """Tell whether that holds up a question to its monitor or its guest agent."""
+        if self.has_hung_loop and self.process.is_alive:
+            return True
         return self.is_held and any(disk.is_waiting and disk.holds_up(question) for disk in self.disks.values())
 
     def when_thawed(self, function, *arguments):
@@ -172,6 +180,13 @@ class Qemu:
             self.world.after(THAW_S, self.when_thawed, function, *arguments)
         else:
             function(*arguments)
+
+    def when_answering(self, function, *arguments):
+        """Call a function as soon as no write waits, and the main loop runs."""
+        if self.has_hung_loop and self.process.is_alive:
+            self.world.after(THAW_S, self.when_answering, function, *arguments)
+        else:
+            self.when_thawed(function, *arguments)
 
     @property
     def job(self):
@@ -245,7 +260,7 @@ class Qemu:
         disk = self.disks.get(target)
         if disk is None or not self.is_executing or not self.is_live or self.is_frozen or disk.is_waiting:
             return False
-        if self._failed_write:
+        if self._failed_write or self.has_hung_loop:
             # The request that failed comes first.
             return False
         refusal = disk.image.entry.volume.refusal
@@ -428,6 +443,8 @@ class Qemu:
             process.state = "T" if number == signal.SIGSTOP else "S"
             self.world.changed()
         else:
+            sender = self.world.process
+            self.signal_sender = sender and (sender.pid, sender.argv[0])
             self.quit("terminated")
 
     def _on_end(self, _process):

@@ -126,3 +126,17 @@ def test_a_consistent_replica_is_the_newest_only_if_it_went_on_after_a_fencing(a
     drbd.find_peer()
     act("monitor")
     assert "fenced" not in host.read(RECORD)
+
+
+def test_a_stop_waits_until_a_slow_disk_has_the_record(act, host, monkeypatch):
+    def call_slowly(call, *, what, timeout, lock=None):
+        if timeout < 25:
+            raise TimeoutError
+        call()
+
+    host.write(RECORD, "node earlier Primary 1.0 0\npeer n2 behind Secondary 1.0 1.0 0\n")
+    monkeypatch.setattr(host, "call_in_child", call_slowly)
+    assert act("monitor") == 0
+    assert "behind" in host.read(RECORD)
+    assert act("stop") == 0
+    assert "peer n2 equal" in host.read(RECORD)

@@ -1,0 +1,39 @@
+"""The monitor of a guest whose QEMU was not seen waiting for events: is its main loop busy, or does it hang?
+
+One that hangs serves no disk, no network and no migration, while libvirt calls the guest running. It is not restarted:
+what it waits for may come back, and would hold up the next QEMU too.
+"""
+
+from __future__ import annotations
+
+from kvmha.ocf import codes
+from kvmha.policy.guest_state import HANGS
+from kvmha.tools.qemu import qemu_process
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from kvmha.policy.guest import GuestIdentity
+    from kvmha.resources.virtual_domain import VirtualDomain
+
+WATCH_S = 1.0
+INTERVAL_S = 0.02
+
+
+def monitor_main_loop(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> int:
+    """Return DEGRADED if the main loop goes on waiting, and does not answer libvirt either."""
+    host = agent.host
+    if not all(qemu_process.is_main_loop_waiting(host, pid, host.process(pid)) for _ in host.poll(WATCH_S, INTERVAL_S)):
+        return codes.SUCCESS
+    if agent.find_fencing_wait():
+        return codes.SUCCESS
+    from kvmha.tools.libvirt import LibvirtError
+
+    try:
+        libvirt = agent.libvirt()
+        # A libvirt that hangs itself fails at the first question.
+        is_silent = libvirt.domain(guest) is not None and libvirt.qemu_error(guest)
+    except LibvirtError:
+        return codes.SUCCESS
+    if not is_silent:
+        return codes.SUCCESS
+    return agent.degraded(f"{guest.label} {HANGS} (process {pid})")

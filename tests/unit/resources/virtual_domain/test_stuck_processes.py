@@ -1,0 +1,74 @@
+"""Processes whose arguments cannot be read: whose they are, and what monitor and stop make of them."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvmha.host import UNREADABLE, Process
+from kvmha.ocf.agent import run_action
+from kvmha.ocf.env import OcfEnv
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
+from tests.unit.resources.virtual_domain.test_stop import CONFIG, UUID, Stop, reason
+
+QEMU = "/usr/bin/qemu-system-x86_64"
+
+
+@pytest.fixture(autouse=True)
+def _definition(host, libvirt):
+    host.files[CONFIG] = f"<domain type='kvm'><name>web1</name><uuid>{UUID}</uuid></domain>".encode()
+
+
+def stick(host, pid, program=QEMU):
+    host.processes[pid] = UNREADABLE
+    host.programs[pid] = program
+
+
+def monitor(host):
+    env = OcfEnv(action="monitor", params={"config": CONFIG}, instance="web1", timeout=30, interval=10)
+    return run_action(VirtualDomain, env, host)
+
+
+def test_the_monitor_of_a_stuck_qemu_gives_the_reason(host, libvirt, capfd):
+    pid = libvirt.run_guest().pid
+    stick(host, pid)
+    assert monitor(host) == 190
+    assert reason(capfd) == f"web1 is stuck: its QEMU waits in the kernel (process {pid})"
+
+
+def test_the_stop_kills_the_process_that_libvirt_has_noted(host):
+    stick(host, 77)
+    host.files[f"{STATUS_FOLDER}/web1.xml"] = b"<domstatus state='running' reason='booted' pid='77'>"
+    assert Stop(host).code == 0
+    assert 77 not in host.processes
+
+
+@pytest.mark.parametrize(("name", "is_killed"), [("web1", True), ("db1", False)])
+def test_a_qemu_that_libvirt_has_forgotten_is_known_by_its_pid_file(host, name, is_killed):
+    stick(host, 77, "/opt/emulator")
+    host.links["/proc/77/fd/3"] = f"{STATUS_FOLDER}/{name}.pid (deleted)"
+    assert Stop(host).code == 0
+    assert bool(host.killed) == is_killed
+
+
+def test_another_program_with_the_noted_id_is_left_alone(host):
+    stick(host, 77, "/usr/bin/rsync")
+    host.files[f"{STATUS_FOLDER}/web1.xml"] = b"<domstatus state='running' reason='booted' pid='77'>"
+    assert (monitor(host), Stop(host).code, host.killed) == (7, 0, [])
+
+
+def test_a_qemu_that_nothing_names_is_neither_killed_nor_taken_for_absent(host, capfd):
+    stick(host, 77)
+    assert (monitor(host), Stop(host).code, host.killed) == (1, 1, [])
+    assert reason(capfd).startswith("web1: process 77 may be the guest's QEMU")
+
+
+def test_such_a_qemu_does_not_fail_the_monitor_of_a_guest_that_runs(host, libvirt):
+    libvirt.run_guest()
+    stick(host, 77)
+    assert monitor(host) == 0
+
+
+def test_a_main_loop_that_waits_and_answers_is_well(host, libvirt):
+    host.states[libvirt.run_guest().pid] = Process(state="D", threads=3)
+    assert monitor(host) == 0
