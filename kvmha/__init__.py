@@ -26,5 +26,11 @@ FENCE_MARKS = "/var/lib/kvmha/drbd-fenced"
 SPLIT_BRAIN_MARKS = "/var/lib/kvmha/drbd-split-brain"
 """The folder with a mark for each DRBD resource that has a split brain, which survives a reboot."""
 
+FAILED_DISK_MARKS = "/var/lib/kvmha/drbd-failed"
+"""The folder with a mark for each DRBD resource whose disk has failed on this node, until it has one again."""
+
+FAILED_DISK_PREFIX = "drbd-failed-"
+"""The node attribute that says so; the resource's name follows."""
+
 COPY_MARK = "secret,id=kvmha-copy,data=-"
 """An object without effect in the arguments of qemu-img or qemu-nbd: it is kvmha's work, and can be repeated."""

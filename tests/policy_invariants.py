@@ -323,7 +323,9 @@ def check_survivor(snapshot: ClusterSnapshot, found: SurvivorDecision) -> None:
     """Raise AssertionError where a decision breaks what this module promises."""
     assert len(found.delays) <= 1 or found.act == survivor.REFUSE, "delays are laid over more than one device"
     whole = all(node.is_online and not node.is_unclean and not node.is_pending for node in snapshot.members)
-    assert found.act != survivor.CHANGE or found.choice is None or whole, "a delay is chosen while trouble is here"
+    holder = survivor.find_data_holder(snapshot)
+    assert found.act != survivor.CHANGE or found.choice is None or whole or holder, "a delay is chosen in trouble"
+    assert not holder or found.choice is None or found.choice.node == holder, "the only current data are given up"
     assert found.act != survivor.REFUSE or found.delays == found.now, "something is changed in spite of a brake"
     if found.delays and found.act != survivor.REFUSE:
         assert found.choice is not None

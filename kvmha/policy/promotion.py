@@ -7,7 +7,7 @@ sets the score (``score_replica``); the defaults are those of PromotionScores:
     cannot be promoted by DRBD, or a peer may hold newer data       none
     has current data, and is promoted or no peer is in doubt        best
     has current data, and a peer that is away is in doubt           alone
-    has no current data, and would work on those of a peer          remote
+    has no current data, and is promoted on those of a peer         remote
     has data that are consistent, and perhaps not the newest        consistent
 
 The promotion itself then asks again, with the cluster's view of the nodes (``why_not_promote``): a peer that is away
@@ -52,6 +52,9 @@ from kvmha.policy.replica import (
     Replica,
 )
 from kvmha.record import Record
+
+FAILED_IN_USE = "INFINITY"
+"""In place of the score of a replica that has failed below its guest. It holds the guest, and says nothing of data."""
 
 
 class PromotionScores(Record):
@@ -235,10 +238,10 @@ def _score_by_data(replica: Replica, account: PeerDataAccount, scores: Promotion
             return scores.best, "its data are current"
         return scores.alone, "its data are current, and a peer is away"
     if good_peers and not replica.is_promoted and any(volume.disk in DISK_OLDER for volume in replica.volumes):
-        # A guest that is sent here would lose its data with the node that it leaves.
         return 0, f"it has yet to catch up with {good_peers[0].name}"
     if good_peers:
-        return scores.remote, f"only {good_peers[0].name} has current data"
+        # A guest that is sent here would lose its data with the node that it leaves.
+        return scores.remote if replica.is_promoted else 0, f"only {good_peers[0].name} has current data"
     disks = {volume.disk for volume in replica.volumes}
     if account.accepted and disks <= {UP_TO_DATE, CONSISTENT, OUTDATED, INCONSISTENT}:
         return scores.alone, "an administrator has accepted that newer data may be lost"

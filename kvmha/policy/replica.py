@@ -213,6 +213,11 @@ class Replica(Record):
         return bool(self.volumes) and all(volume.disk == UP_TO_DATE for volume in self.volumes)
 
     @property
+    def lacks_disk(self) -> bool:
+        """Tell whether a disk of this node has been detached, as after an error."""
+        return any(volume.disk == DISKLESS and not volume.is_client for volume in self.volumes)
+
+    @property
     def is_client(self) -> bool:
         """Tell whether this node has no disk by intention."""
         return bool(self.volumes) and all(volume.is_client for volume in self.volumes)

@@ -1,8 +1,9 @@
 """Which node of a pair should survive a split, and the delay of a fence device that ensures it.
 
-Both halves of a pair have quorum and fence each other. The one whose fencing waits longer survives. Invariant: a delay
-is chosen only while the pair is whole, and never for a split after which nothing could run: what people have configured
-is left as it is wherever it does, ours is laid over it where it does not, and on one node of the two only.
+Both halves of a pair have quorum and fence each other. The one whose fencing waits longer survives. Invariant: the node
+with the only current data is chosen whatever else is under way, for to leave a delay as it is chooses a survivor too.
+For lesser reasons a delay changes only while the pair is whole and idle. What people have configured is left as it is
+wherever it does, ours is laid over it where it does not, and on one node of the two only.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final, Literal
 
 from kvmha.policy import placement
-from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot, Node, NodeFenceDevice
+from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, ClusterSnapshot, Node, NodeFenceDevice, Resource
 from kvmha.policy.failover import (
     RACE_MARGIN_S,
     UP_TO_DATE_SCORE,
@@ -95,15 +96,18 @@ def choose_survivor(snapshot: ClusterSnapshot) -> SurvivorDecision:
     if not _is_pair(snapshot):
         message = "not a pair alone: three votes or a quorum device decide who goes on"
         return SurvivorDecision(act=CHANGE if now else KEEP, choice=None, now=now, said=message)
+    holder = find_data_holder(snapshot)
+    if holder:
+        snapshot = _with_moves_to_rival(snapshot, holder)
     choice = preferred_node(snapshot)
-    brakes = tuple(_obstacles(snapshot, choice))
+    brakes = (*_obstacles(snapshot), *(() if holder else _reasons_to_wait(snapshot, choice)))
     if choice is None or brakes:
         message = brakes[0].said if brakes else "one node of the pair is missing"
         return SurvivorDecision(act=REFUSE, choice=choice, delays=now, now=now, cautions=brakes, said=message)
     bare = without_survivor_delays(snapshot)
     ahead = head_start_seconds(bare, choice.node, choice.rival)
     # What is laid over a device stays until there is some margin without it: measured times are never the same.
-    enough = RACE_MARGIN_S if choice.device in now else 0.0
+    enough = RACE_MARGIN_S if holder or choice.device in now else 0.0
     course = predict_usual_course(snapshot, choice.rival)
     if len(course.devices) > 1:
         # A rival that comes halfway leaves the survivor on one cable, and nothing switches the other on again.
@@ -129,32 +133,63 @@ def _is_pair(snapshot: ClusterSnapshot) -> bool:
     return len(settings.voters) == 2 and settings.device is None
 
 
-def _obstacles(snapshot: ClusterSnapshot, choice: SurvivorChoice | None) -> Iterator[Caution]:
-    """Yield why no survivor can be chosen now: a fault is present, its cause is shared, or nothing can be delayed."""
+def find_data_holder(snapshot: ClusterSnapshot) -> str:
+    """Return the node that has more disks up to date alone than any other one; empty if there is none."""
+    counts = {node.name: _count_only_copies(snapshot, node.name) for node in snapshot.members if node.is_online}
+    most = max(counts.values(), default=0)
+    holders = [name for name, count in counts.items() if count == most]
+    return holders[0] if most and len(holders) == 1 else ""
+
+
+def _count_only_copies(snapshot: ClusterSnapshot, name: str) -> int:
+    online = {node.name for node in snapshot.members if node.is_online}
+    current = [each for each in snapshot.replicas if each.node in online and (each.score or 0) >= UP_TO_DATE_SCORE]
+    return len(
+        {each.disk for each in current if each.node == name} - {each.disk for each in current if each.node != name}
+    )
+
+
+def _with_moves_to_rival(snapshot: ClusterSnapshot, node: str) -> ClusterSnapshot:
+    """Return the cluster with the guests that are under way on the other node: their priority may count for that."""
+    others = tuple(each.name for each in snapshot.members if each.name != node)
+    return snapshot.replace(
+        resources=tuple(
+            each.replace(nodes=others) if each.kind == GUEST and _is_under_way(each) else each
+            for each in snapshot.resources
+        )
+    )
+
+
+def _is_under_way(resource: Resource) -> bool:
+    return resource.pending not in ("", "Monitoring")
+
+
+def _obstacles(snapshot: ClusterSnapshot) -> Iterator[Caution]:
+    """Yield why no delay can decide a split: it has begun already, or nothing can be delayed."""
     if not snapshot.is_fencing_on:
         yield _obstacle("fencing-off", "cluster", "fencing is off: no fence race decides a split")
     if snapshot.is_quorate is False:
         yield _obstacle("no-quorum", "quorum", "no quorum: decide when quorum is back")
     for node in snapshot.members:
-        states = (("unclean", node.is_unclean), ("offline", not node.is_online), ("pending", node.is_pending))
-        state = next((name for name, holds in states if holds), "")
-        if state:
-            message = f"{node.name} is {state}: nothing is changed until all nodes are well"
-            yield _obstacle("not-whole", node.name, message)
-    busy = [resource.name for resource in snapshot.resources if resource.pending and resource.pending != "Monitoring"]
-    if busy:
-        yield _obstacle(
-            "busy",
-            busy[0],
-            f"{busy[0]} is {_pending_action(snapshot, busy[0])}: nothing is changed until the cluster is idle",
-        )
-    for node in snapshot.members:
-        if not node.fencing:
+        if node.is_unclean:
+            yield _not_whole(node, "unclean")
+        elif not node.fencing:
             yield _obstacle("no-device", node.name, f"{node.name} has no fence device that could be delayed")
         elif (course := predict_usual_course(snapshot, node.name)).level is None:
             yield _obstacle("no-device", node.name, f"no fencing level of {node.name} succeeds while it runs")
         elif course.first_device not in node.fencing:
             yield _obstacle("no-device", node.name, f"{node.name} is fenced by its watchdog, which cannot be delayed")
+
+
+def _reasons_to_wait(snapshot: ClusterSnapshot, choice: SurvivorChoice | None) -> Iterator[Caution]:
+    """Yield why a choice that no data depend on is put off: it would soon be another one, or the cause is shared."""
+    for node in snapshot.members:
+        if not node.is_unclean and (node.is_pending or not node.is_online):
+            yield _not_whole(node, "pending" if node.is_online else "offline")
+    busy = next(filter(_is_under_way, snapshot.resources), None)
+    if busy is not None:
+        message = f"{busy.name} is {busy.pending.lower()}: nothing is changed until the cluster is idle"
+        yield _obstacle("busy", busy.name, message)
     ill = {device.name for node in snapshot.members for device in node.fencing} & _failed_fence_devices(snapshot)
     for name in sorted(ill):
         yield _obstacle("fence-device-failed", name, f"the fence device {name} has failed (fix it first)")
@@ -164,8 +199,8 @@ def _obstacles(snapshot: ClusterSnapshot, choice: SurvivorChoice | None) -> Iter
             yield _obstacle("storm", choice.rival, f"{choice.rival} would be fenced: {reason}")
 
 
-def _pending_action(snapshot: ClusterSnapshot, name: str) -> str:
-    return next((resource.pending.lower() for resource in snapshot.resources if resource.name == name), "")
+def _not_whole(node: Node, state: str) -> Caution:
+    return _obstacle("not-whole", node.name, f"{node.name} is {state}: nothing is changed until all nodes are well")
 
 
 def _obstacle(code: str, subject: str, message: str) -> Caution:
@@ -179,10 +214,14 @@ def _failed_fence_devices(snapshot: ClusterSnapshot) -> set[str]:
 
 
 def _nodes_with_shared_failures(snapshot: ClusterSnapshot) -> tuple[str, ...]:
-    """Return the nodes on which the same resource has failed, if several: then no single node is the cause."""
+    """Return the nodes on which the same resource has failed, if several: then no single node is the cause.
+
+    A remark is no failure: both monitors of a DRBD resource tell of one side's trouble.
+    """
     where: dict[str, set[str]] = {}
     for failure in snapshot.failures:
-        where.setdefault(failure.resource, set()).add(failure.node)
+        if failure.rc not in REDUCED:
+            where.setdefault(failure.resource, set()).add(failure.node)
     return tuple(sorted({node for nodes in where.values() if len(nodes) > 1 for node in nodes}))
 
 
@@ -190,12 +229,14 @@ def _nodes_with_shared_failures(snapshot: ClusterSnapshot) -> tuple[str, ...]:
 
 
 def preferred_node(snapshot: ClusterSnapshot) -> SurvivorChoice | None:
-    """Return the node of a pair that should survive a split; None where no pair alone decides, or it is not whole.
+    """Return the node of a pair that should survive a split; None where no pair alone decides.
+
+    While a node is away only data decide, so that the delay is right when it joins.
 
     Data comes first: a replica that nobody else has up to date. Then faults, then the guests that would have no place
     after the other one's loss, then priorities; what counts last is in ``CRITERIA``, and then the name.
     """
-    nodes = [node for node in snapshot.members if node.is_online]
+    nodes = [node for node in snapshot.members if node.is_online or find_data_holder(snapshot)]
     if not _is_pair(snapshot) or len(nodes) != 2:
         return None
     room = placement.plan_losses(placement.cluster_from_snapshot(snapshot))
@@ -218,11 +259,7 @@ def preferred_node(snapshot: ClusterSnapshot) -> SurvivorChoice | None:
 
 
 def _rank_node(snapshot: ClusterSnapshot, node: Node, other: Node, room: NPlusOne) -> tuple[int, ...]:
-    fresh = 0
-    for disk in {replica.disk for replica in snapshot.replicas}:
-        scores = snapshot.replica_scores(disk)
-        well = [name for name, score in scores.items() if score is not None and score >= UP_TO_DATE_SCORE]
-        fresh += well == [node.name]
+    fresh = _count_only_copies(snapshot, node.name)
     faults = int(not node.is_usable) + sum(each.node == node.name and not each.is_pause for each in snapshot.failures)
     # A guest of a size that nobody knows tells nothing for either.
     lacking = [

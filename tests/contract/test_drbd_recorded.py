@@ -35,8 +35,8 @@ WANT = {
     "crashed-primary-alone": ("Secondary UpToDate", AWAY, REDUCED, None),
     "diskless-alone": ("Secondary Diskless", AWAY, REDUCED, None),
     "diskless-primary": ("Primary Diskless", IN_STEP, REDUCED, 10),
-    "diskless-secondaries": ("Secondary Diskless", IN_STEP, REDUCED, 10),
-    "diskless-secondary": ("Secondary Diskless", "Connected Primary Established UpToDate", REDUCED, 10),
+    "diskless-secondaries": ("Secondary Diskless", IN_STEP, REDUCED, None),
+    "diskless-secondary": ("Secondary Diskless", "Connected Primary Established UpToDate", REDUCED, None),
     "fencing-secondary": ("Secondary UpToDate", AWAY, REDUCED, None),
     "held-open-primary": ("Primary UpToDate", IN_STEP, WELL, 10000),
     "held-open-primary-after-force": ("Primary UpToDate", IN_STEP, WELL, 10000),
@@ -79,8 +79,6 @@ WANT = {
 # Outdated, and it demotes by force what is held open, whose I/O then fails.
 WANT_OF_9 = {
     "diskless-primary": (*WANT["diskless-primary"][:3], 1),
-    "diskless-secondaries": (*WANT["diskless-secondaries"][:3], 1),
-    "diskless-secondary": (*WANT["diskless-secondary"][:3], 1),
     "held-open-primary-after-force": ("Secondary UpToDate", IN_STEP, REDUCED, None),
     "standalone-secondary": ("Secondary Outdated", CUT_OFF, REDUCED, None),
 }

@@ -90,7 +90,7 @@ def test_number_10_a_replica_that_is_negotiating_or_diskless_without_quorum_has_
     ("version", "case", "most"),
     [
         pytest.param("9.2.16", "connected-secondaries", 10000, id="well"),
-        pytest.param("9.2.16", "diskless-secondaries", 1, id="disk-lost"),
+        pytest.param("9.2.16", "diskless-primary", 1, id="disk-lost"),
         pytest.param("9.2.16", "three-nodes-diskless-client", 2, id="quorate-client"),
     ],
 )

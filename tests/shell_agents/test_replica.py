@@ -130,7 +130,7 @@ CASES = (
     Case("drbdconf", monitored, {"drbdconf": "/run/absent.conf"}, [5], ours=[0]),
     Case("adjust_master_score", scored, SCORES, ["4000", "4000"]),
     Case("adjust_master_score", scored, {"adjust_master_score": "3 2 1"}, ["10000", "10000"]),
-    Case("adjust_master_score", scored_behind, SCORES, ["20", "20", "5"], ours=["1", "", ""]),
+    Case("adjust_master_score", scored_behind, SCORES, ["20", "20", "5"], ours=["", "", ""]),
     Case("wfc_timeout", waited, {"wfc_timeout": "7"}, True),
     Case("wfc_timeout", waited, {"wfc_timeout": "0"}, "without end", ours=True),
     Case(AT_LEAST, started, {AT_LEAST: "9.2.16"}, [0]),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.sim.tools import drbd
+from tests.sim.tools import drbd, drbd_configuration
 from tests.sim.tools.lvm import Lvm
 
 
@@ -30,4 +30,6 @@ def revive_disks(world, name):
     for replica in list(node.part(drbd.Drbd).replicas.values()):
         if not replica.lower:
             world.run(name, "drbdadm", "adjust", replica.name)
+    for resource in drbd_configuration.read(node) if node.is_up else ():
+        world.run(name, "crm_resource", "--cleanup", "--resource", f"drbd-{resource}", "--node", name)
     world.changed()

@@ -2,11 +2,27 @@
 
 from __future__ import annotations
 
+import functools
+import json
+
 import pytest
 
+from kvmha.policy import survivor
+from kvmha.tools.pacemaker.cib import fence_delay
 from tests.sim import invariants, pair
 from tests.sim.dead_disks import fail_disk, revive_disks
+from tests.sim.described import live
+from tests.sim.guests import END
+from tests.sim.pace import Pace
+from tests.sim.tools import timers
 from tests.sim.tools.drbd_replica import DISKLESS, UP_TO_DATE
+
+DEAD_DISK = pytest.mark.lasting_fault("a disk has failed")
+
+
+def find_said(world, name):
+    points = json.loads(world.kvmha("n2", "status --json").out)["points"]
+    return next(point["said"] for point in points if point["name"] == name)
 
 
 @pytest.mark.parametrize("is_gone", [True, False])
@@ -17,9 +33,61 @@ def test_guests_leave_a_dead_disk_live_and_it_stays_dead_over_a_reboot(is_gone):
     assert invariants.find_places(world) == {"web1": "n2"}, world.story()
     world.run("n1", "systemctl", "reboot")
     world.sleep(200)
+    assert find_said(world, "disks").startswith("a disk of n1 has failed")
     assert world.run("n1", "drbdadm", "adjust", "web1-vda").rc
     assert pair.replica(world, "n1", "web1-vda").disk == DISKLESS
     assert bool(world.run("n1", "lvchange", "--activate", "y", "vg0/web1-vda").rc) == is_gone
     revive_disks(world, "n1")
     world.sleep(200)
     assert pair.replica(world, "n1", "web1-vda").disk == UP_TO_DATE, world.story()
+    assert "failed" not in find_said(world, "disks")
+
+
+def find_delayed(world):
+    """Return the fence devices that have a delay of kvmha."""
+    return [each.id for each in live(world).records.primitives() if each.steering]
+
+
+@DEAD_DISK
+@pytest.mark.parametrize(("ill", "well"), [("n1", "n2"), ("n2", "n1")])
+def test_the_host_with_the_data_survives_a_split_in_the_midst_of_the_migrations(ill, well):
+    world = pair.busy_pair()
+    edit = functools.partial(fence_delay.set_delays, delays={f"fence-{ill}": f"{ill}:10s"})
+    pair.edit_cib(timers.stop(world, survivor.TIMER), edit)
+    world.part(Pace).migration_s = 60
+    own = [each for each in invariants.find_qemus(world) if each.node.name == well]
+    fail_disk(world, ill)
+    world.sleep(13)
+    assert find_delayed(world) == [f"fence-{well}"], world.story()
+    assert ill in invariants.find_places(world).values()
+    invariants.excuse(world, world.nodes[ill])
+    world.nodes[ill].is_broken = True
+    world.cut_off(world.nodes[ill])
+    world.sleep(150)
+    assert invariants.find_places(world) == dict.fromkeys(pair.PLACES, well), world.story()
+    assert all(each.is_executing for each in own)
+
+
+@DEAD_DISK
+def test_no_guest_boots_on_a_dead_disk_while_the_host_with_its_data_reboots():
+    world = pair.pair()
+    fail_disk(world, "n2")
+    world.sleep(15)
+    world.guests.allow("web1", END)
+    world.run("n1", "systemctl", "reboot")
+    world.sleep(400)
+    assert not [text for _at, text in world.events if "web1: boots on n2" in text], world.story()
+    assert invariants.find_places(world) == {"web1": "n1"}, world.story()
+
+
+@DEAD_DISK
+@pytest.mark.parametrize("seconds", [0, 3, 11])
+def test_a_guest_that_loses_its_disk_and_then_the_link_restarts_on_the_host_with_its_data(seconds):
+    world = pair.pair()
+    world.part(Pace).migration_s = 30
+    invariants.excuse(world, world.nodes["n1"])
+    fail_disk(world, "n1")
+    world.sleep(seconds)
+    world.cut_path("drbd")
+    world.sleep(300)
+    assert invariants.find_places(world) == {"web1": "n2"}, world.story()

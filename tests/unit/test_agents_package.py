@@ -18,6 +18,8 @@ LIBRARIES = {"libvirt", "libvirt_qemu", "lxml"}
 OUTSIDE = {
     ("after_migration.py", "kvmha"): "a missing command is ignored",
     ("fencing_request.py", "kvmha-after-fencing.service"): "a missing unit is ignored",
+    ("promotion_score.py", "kvmha-survivor.timer"): "it is only looked for",
+    ("promotion_score.py", "kvmha-survivor-now.service"): "only where that timer is enabled",
     ("pacemaker.conf", "/usr/bin/kvmha"): "Pacemaker stops without it",
 }
 """What is started only where the package kvmha is installed. docs/agents-alone.md says what is lacking then."""

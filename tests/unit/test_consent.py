@@ -11,7 +11,7 @@ from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 from kvmha.tools.systemd import systemctl
 
-OFF_UNTIL_ENABLED = {f"kvmha-{name}.service" for name in ("collector", "exporter", "rto", "survivor")}
+OFF_UNTIL_ENABLED = {f"kvmha-{name}.service" for name in ("collector", "exporter", "rto", "survivor", "survivor-now")}
 
 STARTED_BY_OTHERS = {
     *("after-fencing", "has-work"),

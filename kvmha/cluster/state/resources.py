@@ -14,6 +14,7 @@ from kvmha.cluster.state.dependencies import Dependencies, max_instances
 from kvmha.policy import cluster_snapshot
 from kvmha.policy.cluster_snapshot import ResourceKind, ShownRole, parse_score
 from kvmha.policy.guest_claims import SAME_ON_NODE
+from kvmha.policy.promotion import FAILED_IN_USE
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Resource, is_true, kept_stopped, node_status
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
@@ -219,7 +220,7 @@ def replica_scores(cib: Cib, attributes: Mapping[str, Mapping[str, str]]) -> tup
         names = [form.format(disk=disk, resource=resource.id) for form in SCORE_ATTRIBUTES]
         for node, values in sorted(attributes.items()):
             text = next((values[name] for name in names if name in values), None)
-            score = None if text is None else parse_score(text)
+            score = None if text is None or text == FAILED_IN_USE else parse_score(text)
             replicas.append(cluster_snapshot.ReplicaScore(disk=disk, resource=resource.id, node=node, score=score))
     return tuple(replicas)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from kvmha import FAILED_DISK_PREFIX
 from kvmha.policy import (
     backup_plan,
     backup_upkeep,
@@ -47,12 +48,22 @@ def judge_disks(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
             lacking.append((BAD if not well else REDUCED, f"{disk} is up to date {where}"))
     if lacking:
         level: Level = BAD if any(severity == BAD for severity, _ in lacking) else REDUCED
-        message = "; ".join(message for _, message in lacking)
+        failed = [f"a disk of {node} has failed" for node in find_failed_disks(snapshot)]
+        message = "; ".join((*failed, *(message for _, message in lacking)))
         remedy = advise("kvmha drbd status", "shows the replicas")
         yield ProtectionPoint(name="disks", level=level, said=message, remedy=remedy)
     else:
         subject = "1 DRBD resource is" if len(disks) == 1 else f"{len(disks)} DRBD resources are"
         yield ProtectionPoint(name="disks", level=WELL, said=f"{subject} up to date on two nodes or more")
+
+
+def find_failed_disks(snapshot: ClusterSnapshot) -> dict[str, set[str]]:
+    """Return the DRBD resources whose disks have failed, by the nodes that have such."""
+    disks = {replica.disk for replica in snapshot.replicas}
+    failed = {
+        node.name: {disk for disk in disks if FAILED_DISK_PREFIX + disk in node.attributes} for node in snapshot.members
+    }
+    return {node: names for node, names in failed.items() if names}
 
 
 def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:

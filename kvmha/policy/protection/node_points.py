@@ -181,7 +181,7 @@ def judge_split(snapshot: ClusterSnapshot, *, has_timer: bool = False) -> Iterab
     idle = snapshot.replace(resources=tuple(resource.replace(pending="") for resource in snapshot.resources))
     decided = survivor.choose_survivor(idle)
     choice = decided.choice
-    if choice is None:
+    if choice is None or not all(node.is_online for node in snapshot.members):
         return
     wish = f"{choice.node} should survive a split"
     why = f"{wish} ({choice.reasons[0]})"

@@ -21,7 +21,7 @@ promotion score follows the state, and never changes the result of an action.
 
 from __future__ import annotations
 
-from kvmha import FENCE_MARKS, HELD_MARKS, SPLIT_BRAIN_MARKS
+from kvmha import FAILED_DISK_MARKS, FENCE_MARKS, HELD_MARKS, SPLIT_BRAIN_MARKS
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import Agent, OcfError
@@ -82,16 +82,10 @@ class DRBD(Agent):
         """Return whether the resource is up here, in which role and how well; update score and peer data."""
         resource = replica_state.resource_name(self)
         try:
-            state = replica_state.gather_state(self, resource)
-        except CommandTimeout as error:
-            return self._judge_unanswered(resource, error)
-        if state is None:
-            return codes.NOT_RUNNING
-        if not state.replica.volumes:
-            raise OcfError(codes.ERR_GENERIC, f"{resource}: no volume (half brought up, or half taken down)")
-        state = self._update_marks(resource, state)
-        score = promotion_score.update_score(self, resource, state, is_forced=self.env.is_probe)
-        return self._judge(resource, state, score)
+            return self._monitor(resource)
+        except (OcfError, CommandError):
+            promotion_score.score_failure(self, resource)
+            raise
 
     def start(self) -> int:
         """Bring the resource up, unpromoted."""
@@ -138,6 +132,34 @@ class DRBD(Agent):
         return codes.SUCCESS
 
     # ---------------------------------------------------------------- monitor
+
+    def _monitor(self, resource: str) -> int:
+        try:
+            state = replica_state.gather_state(self, resource)
+        except CommandTimeout as error:
+            return self._judge_unanswered(resource, error)
+        if state is None:
+            if not self.env.is_probe:
+                promotion_score.score_failure(self, resource, is_down=True)
+            return codes.NOT_RUNNING
+        if not state.replica.volumes:
+            raise OcfError(codes.ERR_GENERIC, f"{resource}: no volume (half brought up, or half taken down)")
+        state = self._update_marks(resource, state)
+        score = promotion_score.compute_score(self, resource, state)
+        health = self._judge_health(state, score)
+        if health.level == replica.FAILED and self.env.is_plain_clone:
+            raise OcfError(codes.ERR_GENERIC, f"{resource}: {'; '.join(health.reasons)}")
+        promotion_score.publish_score(self, resource, state, score, is_forced=self.env.is_probe)
+        self._follow_disk(resource, has_failed=state.replica.lacks_disk)
+        return self._judge(resource, state, score, health)
+
+    def _follow_disk(self, resource: str, *, has_failed: bool) -> None:
+        """Publish that the disk has failed, or is back. Before a probe the cluster may have lost the attribute."""
+        is_marked = lasting_file.exists(self.host, f"{FAILED_DISK_MARKS}/{resource}")
+        if has_failed != is_marked or (has_failed and self.env.is_probe):
+            from kvmha.resources.drbd import failed_disk
+
+            failed_disk.publish(self, resource, has_failed=has_failed)
 
     def _update_marks(self, resource: str, state: ReplicaState) -> ReplicaState:
         """Update the marks, constraints and notices of the replica, if a mark or a change says that it is needed."""
@@ -236,19 +258,21 @@ class DRBD(Agent):
         was_promoted = peer_data_store.read(self.host, resource).role == replica.PRIMARY
         return codes.DEGRADED_PROMOTED if was_promoted and not self.env.is_plain_clone else codes.DEGRADED
 
-    def _judge(self, resource: str, state: ReplicaState, score: PromotionScore) -> int:
+    def _judge_health(self, state: ReplicaState, score: PromotionScore) -> replica.Health:
         suspended_since = state.words.get("suspended", "")
-        health = replica.judge_health(
+        return replica.judge_health(
             state.replica,
             suspended_for=self.host.now() - float(suspended_since) if suspended_since else 0.0,
             # A recovery begins with a stop, which waits for the same peers as the I/O.
             patience=float("inf") if score.is_held else float(self.param("suspended_grace")),
             split=state.split,
         )
+
+    def _judge(self, resource: str, state: ReplicaState, score: PromotionScore, health: replica.Health) -> int:
         shows_role = state.replica.is_promoted and not self.env.is_plain_clone
         if health.level == replica.FAILED:
             self.report.exit_reason(f"{resource}: {'; '.join(health.reasons)}")
-            return codes.FAILED_PROMOTED if shows_role else codes.ERR_GENERIC
+            return codes.FAILED_PROMOTED
         reasons = [state.trouble] if state.trouble else []
         is_refused = score.value is None and not state.replica.is_promoted and not state.replica.is_client
         if is_refused and not state.why_unknown:

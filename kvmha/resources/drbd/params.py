@@ -26,7 +26,7 @@ PARAMS = (
         default="0 10 1000 10000",
         shortdesc="Promotion scores of four cases",
         longdesc="""Promotion scores for four cases, in this order: the replica's own data are consistent but
-        perhaps not the newest; it reaches current data only on a peer; its data are current, and a peer is away;
+        perhaps not the newest; it is promoted on the data of a peer; its data are current, and a peer is away;
         its data are current, and those of every peer are known to be the same or older. Use whole numbers, none
         smaller than the one before; 0 means no score. With DRBD 9 the score is never above DRBD's own.""",
     ),

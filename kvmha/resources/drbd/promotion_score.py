@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import posix
 
-from kvmha import DUAL_PRIMARY_MARKS, PROMOTION_SCORE_PREFIX
+from kvmha import DUAL_PRIMARY_MARKS, HELD_MARKS, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
+from kvmha.ocf import state_file
 from kvmha.policy import promotion
-from kvmha.policy.promotion import PromotionScore, PromotionScores
+from kvmha.policy.promotion import FAILED_IN_USE, PromotionScore, PromotionScores
 from kvmha.resources.drbd import replica_state
 
 TYPE_CHECKING = False
@@ -27,6 +28,9 @@ RISE_DELAY_S = 20.0
 """Seconds beyond a monitor interval for a migration from a failed disk to begin, or for the cluster to complete it."""
 
 NONE = "-"
+
+SURVIVOR_TIMER = "/etc/systemd/system/timers.target.wants/kvmha-survivor.timer"
+"""It exists where kvmha is to choose the survivor of a split."""
 
 
 def compute_score(agent: Agent, resource: str, state: ReplicaState) -> PromotionScore:
@@ -66,28 +70,66 @@ def parse_figures(text: str) -> list[int] | None:
     return figures if figures == sorted(figures) else None
 
 
-def update_score(agent: Agent, resource: str, state: ReplicaState, *, is_forced: bool = False) -> PromotionScore:
-    """Write the replica's score to the cluster if it has changed, or always with ``is_forced``; return the score."""
-    score = compute_score(agent, resource, state)
+def update_score(agent: Agent, resource: str, state: ReplicaState, *, is_forced: bool = False) -> None:
+    """Compute the replica's score, and publish it."""
+    publish_score(agent, resource, state, compute_score(agent, resource, state), is_forced=is_forced)
+
+
+def publish_score(agent: Agent, resource: str, state: ReplicaState, score: PromotionScore, *, is_forced: bool) -> None:
+    """Write a score to the cluster if it has changed, or always with ``is_forced``."""
     stored_values = state.words
     value = NONE if score.value is None else str(score.value)
     now = agent.host.now()
     # Attributes are lost when Pacemaker stops, and so is the executor that starts the agent.
     is_in_cluster = not is_forced and stored_values.get("scored_by") == str(posix.getppid())
     if _delays_rise(agent, resource, state, score) and is_in_cluster:
-        return score
+        return
     is_known = is_in_cluster and stored_values.get("score") == value
     if is_known and 0 <= now - float(stored_values.get("scored_at") or 0) < REVIEW_INTERVAL:
-        return score
+        return
+    _write_and_record(agent, resource, value, score.reason, compares=is_known)
+
+
+def score_failure(agent: Agent, resource: str, *, is_down: bool = False) -> None:
+    """Keep guests from migrating from or to a replica of a plain clone, whose monitor is about to fail.
+
+    Pacemaker would plan a transition that cannot end: the migration waits for the restart of the replica, and that for
+    the guest to leave. So a guest that is here stays until it is stopped; the replica's stop then deletes the score.
+    """
+    if agent.env.is_plain_clone:
+        is_held = not is_down and agent.host.exists(state_file.path(HELD_MARKS, resource))
+        _write_and_record(agent, resource, FAILED_IN_USE if is_held else NONE, "it has failed", compares=False)
+
+
+def _write_and_record(agent: Agent, resource: str, value: str, reason: str, *, compares: bool) -> None:
     # The state file has to name the score that was written last: monitors compare with it, and not with the cluster.
     lock = replica_state.take_lock(agent, resource, "score")
     try:
-        is_written = _write_score(agent, resource, score, compares=is_known)
-        changes = {"score": value, "scored_by": str(posix.getppid()) if is_written else "", "scored_at": str(int(now))}
+        before = state_file.read(agent.host, replica_state.STATE_FILE, resource).get("score", "")
+        is_written = _write_score(agent, resource, "" if value == NONE else value, reason, compares=compares)
+        scored_by = str(posix.getppid()) if is_written else ""
+        changes = {"score": value, "scored_by": scored_by, "scored_at": str(int(agent.host.now()))}
         replica_state.update_words(agent, resource, changes)
     finally:
         agent.host.unlock(lock)
-    return score
+    if _is_current(before) and not _is_current(value):
+        _have_survivor_chosen(agent, resource)
+
+
+def _is_current(value: str) -> bool:
+    return value.isdigit() and int(value) >= PromotionScores().alone
+
+
+def _have_survivor_chosen(agent: Agent, resource: str) -> None:
+    """Have the peer, which now has the only current data, survive a split. The timer would take a minute."""
+    from kvmha.tools.systemd import systemctl
+
+    try:
+        if agent.host.exists(SURVIVOR_TIMER):
+            limit = min(LIMIT, agent.time_left() / 3 + 0.1)
+            systemctl.queue_start(agent.host, "kvmha-survivor-now.service", timeout=limit)
+    except (CommandError, OSError) as error:
+        agent.report.log(f"{resource}: cannot have the survivor of a split chosen: {error}", warning=True)
 
 
 def _delays_rise(agent: Agent, resource: str, state: ReplicaState, score: PromotionScore) -> bool:
@@ -116,15 +158,14 @@ def _has_lost_disk(state: ReplicaState) -> bool:
     return state.replica.is_promoted and not state.replica.is_up_to_date and not state.replica.is_client
 
 
-def _write_score(agent: Agent, resource: str, score: PromotionScore, *, compares: bool) -> bool:
+def _write_score(agent: Agent, resource: str, value: str, reason: str, *, compares: bool) -> bool:
     """Write the score, with ``compares`` only if the cluster has another; return false if it has to be repeated."""
     attribute = score_attribute(agent, resource)
-    value = "" if score.value is None else str(score.value)
     limit = min(LIMIT, agent.time_left() / 3 + 0.1)
     try:
         if not compares or attribute.read(agent.host, timeout=limit) != value:
             attribute.write(agent.host, value, timeout=limit)
-            agent.report.log(f"{resource}: promotion score {score.value or 'taken away'}: {score.reason}")
+            agent.report.log(f"{resource}: promotion score {value or 'taken away'}: {reason}")
     except CommandError as error:
         # Without a cluster the score is not needed; once there is one, another executor starts the agent.
         return not _log_failure(agent, resource, error)

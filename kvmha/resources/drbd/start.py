@@ -2,11 +2,21 @@
 
 from __future__ import annotations
 
+from kvmha import FAILED_DISK_MARKS
 from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.replica import DISK_PASSING, STANDALONE, Replica
-from kvmha.resources.drbd import before_resync, demote, peer_notice, promotion_score, replica_state, validation
+from kvmha.resources.drbd import (
+    before_resync,
+    demote,
+    failed_disk,
+    lasting_file,
+    peer_notice,
+    promotion_score,
+    replica_state,
+    validation,
+)
 from kvmha.storage import left_disks
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
@@ -26,6 +36,7 @@ RESERVE = 5.0
 # drbdadm's messages (drbd-utils 9.22) about a step that took too long, and a disk without DRBD's metadata.
 STEP_TIMED_OUT = "did not terminate within"
 NO_METADATA = "No valid meta data found"
+IO_ERROR = "Input/output error"
 
 
 def start_replica(agent: Agent) -> int:
@@ -111,6 +122,8 @@ def _run_drbdadm(agent: Agent, resource: str, argv: tuple[str, ...]) -> None:
         if STEP_TIMED_OUT not in message or not agent.time_left(2 * RESERVE):
             break
         agent.host.sleep(POLL)
+    if IO_ERROR in message or lasting_file.exists(agent.host, f"{FAILED_DISK_MARKS}/{resource}"):
+        failed_disk.publish(agent, resource, has_failed=True)
     # An administrator creates the metadata once; another attempt on this node will not find any.
     code = codes.ERR_INSTALLED if NO_METADATA in message else codes.ERR_GENERIC
     raise OcfError(code, f"{resource}: cannot bring it up: drbdadm {message}")

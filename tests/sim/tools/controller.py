@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import graphlib
 import time
 from collections import Counter
 
@@ -11,6 +12,7 @@ from tests.sim.programs import NotPlayed
 from tests.sim.tools import real_pacemaker
 from tests.sim.tools.cib import DONE, parse
 from tests.sim.tools.executor import Action, Result, find_unreloadable
+from tests.sim.violation import Violation
 
 INFINITY = 1_000_000
 DELAY_S = 0.25
@@ -61,7 +63,18 @@ def plan(text, options):
     code, _out, errors, files = real_pacemaker.ask(argv, text)
     assert "graph.xml" in files, f"crm_simulate exited with {code}: {errors}"
     graph = parse(files["graph.xml"])
-    return dict(graph.attrib), tuple(map(Synapse, graph.iterfind("synapse")))
+    synapses = tuple(map(Synapse, graph.iterfind("synapse")))
+    check_graph(synapses)
+    return dict(graph.attrib), synapses
+
+
+def check_graph(synapses):
+    """Raise Violation if actions wait for each other. The real controller drops them, and plans the same again."""
+    try:
+        graphlib.TopologicalSorter({synapse.id: synapse.inputs for synapse in synapses}).prepare()
+    except graphlib.CycleError as error:
+        names = {synapse.id: synapse.element.get("operation_key", synapse.task) for synapse in synapses}
+        raise Violation("each transition can end", " -> ".join(names[each] for each in error.args[1])) from None
 
 
 class Controller:

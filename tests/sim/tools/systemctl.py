@@ -145,6 +145,12 @@ class Systemctl:
 
     def _change(self, chosen, names, *, is_added):
         chosen[:] = [name for name in chosen if name not in names] + list(names) * is_added
+        for name in (name for name in names if chosen is self.manager.enabled and name.endswith(".timer")):
+            link = f"/etc/systemd/system/timers.target.wants/{name}"
+            if is_added:
+                self.process.node.files.put(link, b"")
+            elif self.process.node.files.find(link):
+                self.process.node.files.remove(link)
         self.process.world.changed()
 
     def enable(self, *names):

@@ -196,29 +196,23 @@ def failed(resource: str, *nodes: str) -> tuple[FailedOperation, ...]:
 FENCE = Resource(name="fence-n1", agent="stonith:fence_x", kind=FENCING, nodes=("n2",))
 
 
-@pytest.mark.parametrize(
-    ("there", "code"),
-    [
-        pytest.param(FRESH_ON_N2.replace(nodes=(node("n1", is_online=False), node("n2"))), "not-whole", id="off"),
-        pytest.param(FRESH_ON_N2.replace(nodes=(node("n1", is_unclean=True), node("n2"))), "not-whole", id="unclean"),
-        pytest.param(FRESH_ON_N2.replace(nodes=(node("n1", is_pending=True), node("n2"))), "not-whole", id="joining"),
-        pytest.param(FRESH_ON_N2.replace(is_quorate=False), "no-quorum", id="quorum"),
-        pytest.param(FRESH_ON_N2.replace(properties={"stonith-enabled": "false"}), "fencing-off", id="fencing-off"),
-        pytest.param(FRESH_ON_N2.replace(nodes=(node("n1"), node("n2", fencing=()))), "no-device", id="no-device"),
-        pytest.param(
-            FRESH_ON_N2.replace(resources=(FENCE,), failures=failed("fence-n1", "n2")),
-            "fence-device-failed", id="device-failed",
-        ),
-        pytest.param(
-            FRESH_ON_N2.replace(resources=(guest("a", "n1", pending="Migrating"),)), "busy", id="a-guest-moves"
-        ),
-        pytest.param(FRESH_ON_N2.replace(failures=failed("d", "n1", "n2")), "storm", id="both-suffer-the-same"),
-        pytest.param(
-            FRESH_ON_N2.replace(nodes=(node("n1"), node("n2", is_standby=True))), "storm", id="the-last-healthy-one"
-        ),
-    ],
-)  # fmt: skip
-def test_nothing_is_changed_in_trouble_and_never_for_a_split_that_would_end_all(there, code):
+BY_PRIORITY = pair(node("n1"), node("n2"), resources=(guest("a", "n2", priority=9),))
+
+PASSING_TROUBLES = [
+    pytest.param({"nodes": (node("n1", is_online=False), node("n2"))}, "not-whole", id="off"),
+    pytest.param({"nodes": (node("n1", is_pending=True), node("n2"))}, "not-whole", id="joining"),
+    pytest.param({"resources": (FENCE,), "failures": failed("fence-n1", "n2")}, "fence-device-failed", id="device"),
+    pytest.param({"resources": (guest("a", "n1", pending="Migrating"),)}, "busy", id="a-guest-moves"),
+    pytest.param({"failures": failed("d", "n1", "n2")}, "storm", id="both-suffer-the-same"),
+    pytest.param(
+        {"nodes": (node("n1"), node("n2", is_standby=True)), "failures": failed("d", "n1") + failed("e", "n1")},
+        "storm",
+        id="the-last-healthy-one",
+    ),
+]
+
+
+def check_refusal(there: ClusterSnapshot, code: str) -> None:
     found = choose_survivor(there)
     assert (found.act, dict(found.delays)) == (REFUSE, {})
     assert code in {caution.code for caution in found.cautions}
@@ -227,8 +221,42 @@ def test_nothing_is_changed_in_trouble_and_never_for_a_split_that_would_end_all(
     assert dict(choose_survivor(before).delays) == dict(choose_survivor(before).now)
 
 
+@pytest.mark.parametrize(
+    ("trouble", "code"),
+    [
+        ({"nodes": (node("n1", is_unclean=True), node("n2"))}, "not-whole"),
+        ({"is_quorate": False}, "no-quorum"),
+        ({"properties": {"stonith-enabled": "false"}}, "fencing-off"),
+        ({"nodes": (node("n1"), node("n2", fencing=()))}, "no-device"),
+    ],
+)
+def test_nothing_is_changed_where_no_delay_can_decide(trouble, code):
+    check_refusal(FRESH_ON_N2.replace(**trouble), code)
+
+
+@pytest.mark.parametrize(("trouble", "code"), PASSING_TROUBLES)
+def test_in_trouble_the_delay_moves_for_data_and_for_nothing_else(trouble, code):
+    check_refusal(BY_PRIORITY.replace(**trouble), code)
+    there = FRESH_ON_N2.replace(**trouble)
+    wrong = applied(there, survivor.SurvivorDecision(act=KEEP, choice=None, delays={"fence-n1": "n1:9s"}))
+    found = choose_survivor(wrong)
+    policy_invariants.check_survivor(wrong, found)
+    assert (found.act, dict(found.delays)) == (CHANGE, {"fence-n2": "n2:3s"})
+
+
+def test_the_priority_of_a_guest_that_migrates_counts_against_the_data():
+    moving = (guest("a", "n2", priority=9, pending="Migrating"),)
+    there = FRESH_ON_N2.replace(resources=moving, properties={"priority-fencing-delay": "10s"})
+    assert dict(choose_survivor(there).delays) == {"fence-n2": "n2:13s"}
+
+
+def test_remarks_of_both_monitors_are_no_shared_fault():
+    remarks = tuple(each.replace(rc=190) for each in failed("d", "n1", "n2"))
+    assert choose_survivor(BY_PRIORITY.replace(failures=remarks)).act == CHANGE
+
+
 def test_a_monitor_that_is_under_way_disturbs_nobody():
-    there = FRESH_ON_N2.replace(resources=(guest("a", "n1", pending="Monitoring"),))
+    there = BY_PRIORITY.replace(resources=(guest("a", "n1", pending="Monitoring"),))
     assert choose_survivor(there).act == CHANGE
 
 

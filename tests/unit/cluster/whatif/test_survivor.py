@@ -93,7 +93,8 @@ def test_in_trouble_nothing_is_changed(capsys, words):
 
 @pytest.mark.parametrize("event", [('"n2" in_ccm="true"', '"n2" in_ccm="false"'), ('epoch="5"', 'epoch="6"')])
 def test_what_happens_between_the_look_and_the_change_stops_it(event, capsys):
-    host = scripted_node(iter((CIB, CIB.replace(*event))).__next__)
+    without_data = CIB.replace("drbd-promotion-score-r1", "other")
+    host = scripted_node(iter((without_data, without_data.replace(*event))).__next__)
     assert survivor(host, "--apply") == 1
     assert "the cluster has changed meanwhile, and nothing was written" in capsys.readouterr().out
     assert list(decision_journal.read_entries(host)) == []

@@ -10,8 +10,9 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.policy.replica import dual_primary_mark
-from kvmha.resources.drbd import promote
+from kvmha.resources.drbd import DRBD, held_mark, promote, promotion_score
 from kvmha.resources.drbd.held_role import HeldRole
+from kvmha.tools.systemd import systemctl
 
 SCORE = "drbd-promotion-score-r0"
 PLAIN_CLONE = {"clone_max": "2"}
@@ -159,9 +160,29 @@ def test_a_replica_that_loses_the_last_data_loses_its_score_at_once(failed_disk,
     assert scores_of_monitors(act, drbd, host, 1) == [None]
 
 
-@pytest.mark.parametrize(("role", "meta"), [("Secondary", PLAIN_CLONE), ("Primary", {})])
-def test_the_score_falls_also_where_no_guest_migrates(act, drbd, host, role, meta):
+@pytest.mark.parametrize(("role", "meta", "score"), [("Secondary", PLAIN_CLONE, None), ("Primary", {}, "10")])
+def test_the_score_falls_also_where_no_guest_migrates(act, drbd, host, role, meta, score):
     drbd.role = role
     assert scores_of_monitors(act, drbd, host, 1, meta) == ["10000"]
     drbd.disk = "Diskless"
-    assert scores_of_monitors(act, drbd, host, 1, meta) == ["10"]
+    assert scores_of_monitors(act, drbd, host, 1, meta) == [score]
+
+
+def test_a_score_that_falls_has_the_survivor_chosen_at_once_and_once(failed_disk, act, drbd, host, monkeypatch):
+    started = []
+    monkeypatch.setattr(systemctl, "queue_start", lambda _host, unit, timeout: started.append(unit))
+    host.write(promotion_score.SURVIVOR_TIMER, "")
+    scores_of_monitors(act, drbd, host, 2)
+    assert started == ["kvmha-survivor-now.service"]
+
+
+@pytest.mark.parametrize(("is_held", "score"), [(True, "INFINITY"), (False, None)])
+def test_no_guest_migrates_from_or_to_a_replica_that_has_failed(
+    failed_disk, act, drbd, host, monkeypatch, is_held, score
+):
+    if is_held:
+        held_mark.write(host, "r0")
+        monkeypatch.setattr(DRBD, "_is_in_use", lambda *_: True)
+    drbd.peer_disk = "Inconsistent"
+    assert act("monitor", meta=PLAIN_CLONE) == 1
+    assert drbd.attributes.get(SCORE) == score
