@@ -43,6 +43,19 @@ def test_guests_leave_a_dead_disk_live_and_it_stays_dead_over_a_reboot(is_gone):
     assert "failed" not in find_said(world, "disks")
 
 
+@DEAD_DISK
+def test_status_names_the_dead_disk_and_promises_nothing():
+    world = pair.pair()
+    fail_disk(world, "n2", "vg0", is_gone=False)
+    world.sleep(15)
+    status = json.loads(world.kvmha("n1", "status --json").out)
+    assert [guest["usual_s"] for guest in status["guests"]] == [None]
+    points = {name: [each for each in status["points"] if each["name"] == name] for name in ("split", "pools")}
+    assert [each["level"] for each in (*points["split"], *points["pools"])] == ["well", "reduced", "well"]
+    assert "the disk of vg0/pool on n2 has failed" in points["pools"][0]["said"]
+    assert "kvmha pool repair n2 --device DEVICE" in points["pools"][0]["remedy"]
+
+
 def find_delayed(world):
     """Return the fence devices that have a delay of kvmha."""
     return [each.id for each in live(world).records.primitives() if each.steering]

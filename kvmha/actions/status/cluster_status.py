@@ -146,7 +146,7 @@ def gather_status(
     status = status.with_more(*lost_definitions.make_points(source.document.text))
     status = _with_comparisons(_with_site(host, status, source), source.document.records, host.wall_clock())
     if source.status is not None:
-        status = _with_pools(host, guest_waits.with_current_waits(host, status, after, of_libvirt), source)
+        status = _with_pools(host, guest_waits.with_current_waits(host, status, after, of_libvirt), snapshot, source)
         status = split_status.with_timer(host, status, snapshot, live.reports)
         own = find_own_definitions(host, source.document.records, source.status)
         roles = _judge_drbd_roles(host, snapshot, source.status)
@@ -253,12 +253,12 @@ def _with_comparisons(status: ProtectionStatus, live: Cib, now: float) -> Protec
     return status
 
 
-def _with_pools(host: Host, status: ProtectionStatus, source: Source) -> ProtectionStatus:
+def _with_pools(host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, source: Source) -> ProtectionStatus:
     if not source.pools and not own_properties.read(source.document.records, pool_disks.BLOCK):
         return status
     from kvmha.actions.status.pool_status import with_pools
 
-    return with_pools(host, status, source.document.records, source.pools)
+    return with_pools(host, status, snapshot, source.document.records, source.pools)
 
 
 def watch_status(

@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from kvmha.actions.pools import replica_bans, stored_samples
 from kvmha.cluster.description.fields import Pool
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy import pool_state
-from kvmha.policy.protection import UNKNOWN, ProtectionPoint, ProtectionStatus
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.pool_state import PoolProblem, PoolSample
+from kvmha.policy.pools import PoolDisk
+from kvmha.policy.protection import REDUCED, UNKNOWN, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection.data_points import find_failed_disks
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, pool_disks
 
 POINT = "pools"
 
 
-def with_pools(host: Host, status: ProtectionStatus, live: Cib, pools: Sequence[Pool]) -> ProtectionStatus:
+def with_pools(
+    host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, live: Cib, pools: Sequence[Pool]
+) -> ProtectionStatus:
     """Return the status with a point for each pool, except for one that has no disk and was never measured."""
     try:
         disks = pool_disks.read(live)
@@ -27,6 +33,8 @@ def with_pools(host: Host, status: ProtectionStatus, live: Cib, pools: Sequence[
     in_use = {disk.pool for disk in disks.values()}
     samples = [stored_samples.find_sample(stored, pool) for pool in pools]
     samples = [replica_bans.with_problems(each, live, disks.values()) for each in samples]
+    failed = find_failed_disks(snapshot)
+    samples = [_with_failed_disks(each, failed, disks.values()) for each in samples]
     states = stored_samples.judge_pools((each for each in samples if each.at or each.name in in_use), disks, now=now)
     points = [
         ProtectionPoint(
@@ -44,3 +52,22 @@ def with_pools(host: Host, status: ProtectionStatus, live: Cib, pools: Sequence[
         for name in sorted(in_use - {pool.name for pool in pools})
     ]
     return status.replace(points=(*status.points, *points), pools=states)
+
+
+def _with_failed_disks(sample: PoolSample, failed: Mapping[str, set[str]], disks: Collection[PoolDisk]) -> PoolSample:
+    """Return a sample with what DRBD has found. LVM may still list a pool whose disk answers no read."""
+    names = {disk.name for disk in disks if disk.pool == sample.name}
+    problems = (
+        PoolProblem(
+            level=REDUCED,
+            said=f"the disk of {sample.place} on {node} has failed",
+            remedy=advise(
+                f"kvmha pool repair {node} --device DEVICE --pool {sample.name}",
+                condition=f"put a new disk into {node}, and run",
+                blanks=["DEVICE"],
+            ),
+        )
+        for node in failed
+        if failed[node] & names
+    )
+    return sample.replace(problems=(*problems, *sample.problems))

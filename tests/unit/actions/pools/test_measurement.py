@@ -16,6 +16,7 @@ from kvmha.cluster.description.fields import Pool
 from kvmha.features.metrics.protection_collector import add_pools
 from kvmha.features.metrics.samples import Samples, render
 from kvmha.host import CommandError, CommandTimeout, Completed
+from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.pools import READY, PoolDisk, PoolUse
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.tools.ceph import cluster as ceph
@@ -64,7 +65,7 @@ class Node(FakeHost):
         return self.points(*pools)
 
     def status(self, *pools):
-        return with_pools(self, ProtectionStatus(points=(), guests=()), self.live, pools)
+        return with_pools(self, ProtectionStatus(points=(), guests=()), ClusterSnapshot(), self.live, pools)
 
     def points(self, *pools):
         return {point.said.partition(":")[0]: (point.level, point.said) for point in self.status(*pools).points}
