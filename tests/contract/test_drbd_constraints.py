@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from kvmha.host import Host
+from kvmha.policy.promotion import FAILED_IN_USE
 from kvmha.tools.pacemaker import cib, promotion_constraints
 from kvmha.tools.pacemaker.cib import editor, move_constraint
 
@@ -340,6 +341,16 @@ def test_a_failed_device_takes_the_guest_down_before_it_stops(cluster):
     on_n1 = [action for action in failed.actions if action.endswith(" n1")]
     assert on_n1 == ["web1 stop n1", "drbd-r1 stop n1", "drbd-r1 start n1", "web1 start n1"]
     assert (failed.actions[0], failed.actions[-1]) == ("web1 stop n1", "web1 start n1")
+
+
+def test_the_score_of_a_failed_device_keeps_its_guest_from_a_migration_that_would_wait_for_itself(tmp_path):
+    prefers = '<rsc_location id="away" rsc="web1" node="n2" score="INFINITY"/>'
+    cluster = ours(tmp_path, nodes=2, replicas=2)
+    text = cluster.path.read_text().replace("</constraints>", f"{prefers}</constraints>")
+    cluster.path.write_text(text)
+    score = ("crm_attribute", "-t", "status", "-N", "n1", "-n", "drbd-promotion-score-r1", "-v", FAILED_IN_USE)
+    failed = cluster.after("--op-inject", "drbd-r1_monitor_10000@n1=1", edit=score)
+    assert failed.actions[:2] == ["web1 stop n1", "drbd-r1 stop n1"]
 
 
 def test_a_failed_device_on_the_other_node_leaves_the_guest_alone(cluster):
