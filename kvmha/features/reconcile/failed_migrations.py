@@ -23,6 +23,7 @@ from kvmha.features.reconcile import blocked_monitors, causes
 from kvmha.features.reconcile.dead_moves import is_claimed
 from kvmha.features.reconcile.paused_sources import is_paused_for_migration
 from kvmha.features.reconcile.retries import Retries
+from kvmha.features.reconcile.turns import repair_each
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE
@@ -40,11 +41,15 @@ def free_guests(context: MigrationContext, facts: Facts, retries: Retries, say: 
     leaving = {node.name for node in context.status.nodes if node.is_shutting_down}
     if leaving.intersection(blocked.values()):
         lift_blocks(MigrationContext(context.host), say)
-    for name, source in blocked.items():
+
+    def free(name: str) -> None:
+        source = blocked[name]
         retries.keep(f"migration of {name}")
         if not is_claimed(context, name) and source == context.here and source not in leaving:
             with contextlib.suppress(HeldError):
                 _free(MigrationContext(context.host), facts, name, retries, say)
+
+    repair_each(blocked, free)
     return not blocked
 
 
@@ -154,19 +159,22 @@ def _may_probe(context: MigrationContext, guest: GuestResource, retries: Retries
 def end_stays(context: MigrationContext, facts: Facts, retries: Retries) -> bool:
     """Remove the constraints that keep nothing any more, or whose retry is due; tell whether there were none."""
     stays = stay_constraint.read(context.document.root)
-    for name, node in stays.items():
+
+    def end_stay(name: str) -> None:
         seen = context.status.resource(name)
         if seen is None or seen.is_blocked or seen.pending or seen.nodes not in ((), (context.here,)):
-            continue
+            return
         if not consent.is_managed(context.document, context.status, name):
-            continue
+            return
         end = functools.partial(move_constraint.end_stay, resource=name)
         departure = predict_departure(context.host, context.document.edited(end).root, name)
-        if node == context.here and departure is not None:
+        if stays[name] == context.here and departure is not None:
             subject = f"migration of {name}"
             cause = causes.why_no_migration(context, facts, context.guest(name), departure.target)
             if not retries.is_due(subject, cause) or is_claimed(context, name) or not is_quiet(context.host):
-                continue
+                return
             retries.note_attempt(subject)
         apply_when_quiet(context.host, end)
+
+    repair_each(stays, end_stay)
     return not stays

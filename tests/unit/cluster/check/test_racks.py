@@ -315,7 +315,7 @@ def test_the_early_alert_needs_a_silent_device_in_each_level(levels, silent, is_
 )
 def test_a_cold_start_asks_all_switches_of_a_level_and_nothing_else(levels, asked, monkeypatch):
     monkeypatch.setitem(DEVICES, "odd", "agent: fence_odd")
-    monkeypatch.setattr(missing_nodes.fence_trials, "switch_devices", lambda *_args: "off")
+    monkeypatch.setattr(missing_nodes.fence_trials, "switch_devices", lambda *_args, **_options: "off")
     nodes = missing_nodes.ClusterNodes.__new__(missing_nodes.ClusterNodes)
     vars(nodes).update(_host=None, here="n1", facts=pair(levels).facts)
     assert [device.id for device in nodes.query_power("n2")[1]] == asked

@@ -127,7 +127,7 @@ def resumed(drbd, monkeypatch):
     drbd.role = "Primary"
     drbd.suspended = "fencing"
     monkeypatch.setattr(
-        late_resume, "_resume", lambda _agent, _call, waiting: replicas.append(waiting[0].resource) or []
+        late_resume, "_resume", lambda _agent, _call, waiting: replicas.append(waiting[0].resource) or ([], [])
     )
     return replicas
 
