@@ -74,6 +74,9 @@ RETURNS = "returns"
 QEMU_HT = 10_000_000
 LIBVIRT_HT = 11_010_000
 
+PAUSED_FOR_ROOM = "paused by a full pool"
+"""The state of a guest that was paused before any write has failed. libvirt migrates it, and it arrives paused."""
+
 
 def judge_migration(view: PreflightContext) -> Preflight:
     """Return the verdict; the gravest reasons come first."""
@@ -137,7 +140,7 @@ def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
             advise(f"kvmha guest stop {guest.name} --force", "cuts its power"),
         )
         reasons.append(_make_refusal("io-error", message))
-    elif guest.state not in ("running", "blocked"):
+    elif guest.state not in ("running", "blocked", PAUSED_FOR_ROOM):
         reasons.append(
             _reason("not-well", FORBIDS, f"{guest.name} is {guest.state} (only a running guest migrates live)")
         )

@@ -24,6 +24,9 @@ DELETING: Final = "deleting"
 MISSING = "missing"
 TOO_SMALL = "too-small"
 
+POOL_FULL = "pool-full"
+"""Of a replica that is stopped, as it would fill its node's pool."""
+
 REPLICA_WORK = "site"
 """The work of a disk that is part of a replica at a second site."""
 

@@ -72,3 +72,15 @@ def test_a_pool_that_works_again_is_not_removed(grouped):
     with pytest.raises(ApplyError, match="works again"):
         dead_groups.remove_group(grouped, "n1", POOLS)
     assert GROUP in run("vgs")
+
+
+def test_a_group_that_has_lost_one_of_two_devices_is_removed(grouped):
+    run("truncate", "--size", "64M", grouped.folder / "second")
+    second = run("losetup", "--find", "--show", grouped.folder / "second").strip()
+    try:
+        run("vgextend", GROUP, second)
+    finally:
+        run("losetup", "--detach", second)
+    assert GROUP in run("vgs")
+    dead_groups.remove_group(grouped, "n1", POOLS)
+    assert (GROUP in run("vgs"), "PVID" in (grouped.folder / "devices/system.devices").read_text()) == (False, False)

@@ -9,7 +9,7 @@ from tests.sim import clusters, invariants
 from tests.sim.dead_disks import fail_disk
 from tests.sim.guests import STOP
 from tests.sim.pair import apply, pair, replica, snapshots
-from tests.sim.refusals import assert_refused
+from tests.sim.refusals import assert_refused, kill_before
 from tests.sim.tools.drbd_replica import UP_TO_DATE
 from tests.sim.tools.lvm import Lvm, ThinVolume
 from tests.sim.tools.spare_disks import NEW_DISK, insert_disk
@@ -54,6 +54,15 @@ def test_a_replica_that_has_not_noticed_the_dead_disk_is_detached():
     world.nodes["n2"].part(Lvm).fail_group("vg0", is_gone=True)
     insert_disk(world, "n2")
     assert replica(world, "n2", "web1-vda").disk == UP_TO_DATE
+    world.kvmha("n1", REPLACE, rc=0)
+    catch_up(world)
+
+
+# The two scripts with a trap remove the old group, and make the new one.
+@pytest.mark.parametrize("steps", [("trap", "trap"), ("lvcreate --thin",), ("create-md",), ("drbdadm adjust",)])
+def test_the_same_command_continues_after_a_kill(steps):
+    world = failing_pair()
+    kill_before(world, REPLACE, *steps)
     world.kvmha("n1", REPLACE, rc=0)
     catch_up(world)
 

@@ -8,9 +8,10 @@ from kvmha.tools.block.thin_pools import NO_SPACE_TIMEOUT
 from tests.sim import clusters, invariants
 from tests.sim.guests import DROP
 from tests.sim.moments import held
-from tests.sim.pair import NODES, fill_pool, pair
+from tests.sim.pair import NODES, busy_pair, fill_pool, pair, replica
 from tests.sim.tools import timers
 from tests.sim.tools.lvm import CHUNK, Lvm
+from tests.sim.week import catch_up, describe_pools
 
 UNUSED = "web1-vdb"
 PRUNE = f"pool prune {UNUSED} --now --confirm {UNUSED}"
@@ -39,8 +40,10 @@ def find_qemu(world):
 
 
 def tight_pair():
+    """Return the pair, of which neither host has room."""
     world = load_module(pair())
-    fill_pool(world, "n1", 97)
+    for node in NODES:
+        fill_pool(world, node, 97)
     assert "paused" not in watch(world)
     return world
 
@@ -67,10 +70,40 @@ def test_a_guest_is_paused_before_its_pool_is_full_and_goes_on_when_there_is_roo
     assert "web1 is paused: the thin pool vg0/pool is nearly full" in status
     assert "99 % used on n1" in world.kvmha("n1", "status --json").out
 
-    world.nodes["n1"].part(Lvm).pools["vg0/pool"].size *= 2
+    for node in world.nodes.values():
+        node.part(Lvm).pools["vg0/pool"].size *= 2
     assert "web1: resumed" in watch(world)
     assert (find_qemu(world), qemu.is_executing) == (qemu, True)
     assert "% used on" not in world.kvmha("n1", "status").out
+
+
+def test_one_full_pool_gives_way_to_the_host_with_room_and_catches_up_later():
+    world = load_module(busy_pair())
+    others = [qemu for qemu in invariants.find_qemus(world) if qemu.node.name == "n2"]
+    fill_pool(world, "n1", 97)
+    watch(world)
+    write_chunks(world, 25)
+    timers.resume(world)
+    world.sleep(120)
+    qemus = invariants.find_qemus(world)
+    assert [(qemu.node.name, qemu.is_executing) for qemu in qemus] == [("n2", True)] * 4, world.story()
+    assert all(qemu in qemus for qemu in others)
+    pool = world.nodes["n1"].part(Lvm).pools["vg0/pool"]
+    assert [volume.name for volume in pool.volumes if volume.is_attached] == []
+    assert "n1 has no room for its replica of web1-vda" in describe_pools(world)
+    assert "n1 has no free space for" in world.kvmha("n2", "pool repair n1", rc=1).err
+    invariants.write_records(world, 2)
+    pool.volumes.remove(world.nodes["n1"].part(Lvm).volumes.pop("vg0/other"))
+    catch_up(world)
+
+
+def test_no_replica_is_stopped_while_the_other_host_has_no_room_either():
+    world = tight_pair()
+    world.kvmha("n1", "migrate web1 n2", rc=0)
+    write_chunks(world, 25)
+    assert "replicas" not in watch(world)
+    world.settle()
+    assert replica(world, "n1", "web1-vda") is not None
 
 
 def test_a_guest_that_an_administrator_has_paused_is_not_resumed():
@@ -93,6 +126,7 @@ def test_a_guest_that_an_administrator_pauses_after_the_watch_is_not_resumed():
 
 def test_a_paused_guest_that_is_moved_goes_on_where_there_is_room():
     world = paused_pair()
+    world.nodes["n2"].part(Lvm).pools["vg0/pool"].size *= 2
     world.run("n2", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on")
     world.settle()
     assert not find_qemu(world).is_executing
@@ -108,7 +142,8 @@ def test_a_paused_guest_that_a_migration_has_left_on_two_nodes_is_resumed_on_nei
     world.on_step = lambda _process, name: "migrate web1: confirm" in name
     world.run("n2", "crm_attribute", "--node", "n1", "--name", "standby", "--update", "on")
     world.sleep(150)
-    world.nodes["n1"].part(Lvm).pools["vg0/pool"].size *= 2
+    for node in world.nodes.values():
+        node.part(Lvm).pools["vg0/pool"].size *= 2
     for node in NODES:
         world.kvmha(node, "cluster watch", rc=0)
     assert [qemu.is_executing for qemu in invariants.find_qemus(world)] == [False, False]

@@ -18,7 +18,7 @@ from kvmha.nodes.lock import HeldError
 from kvmha.policy import pool_users, repair_plan
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.pools import DELETING, MADE, MISSING, READY, TOO_SMALL, PoolDisk
+from kvmha.policy.pools import DELETING, MADE, MISSING, POOL_FULL, READY, TOO_SMALL, PoolDisk
 from kvmha.policy.repair_plan import MAKE, NO_ROOM, WAIT, LackingReplica, RepairVerdict
 from kvmha.policy.replica import DISKLESS
 from kvmha.record import Record
@@ -195,7 +195,10 @@ class _PoolRepair:
         for name, disk in self._disks.items():
             source = self._sources.get(name)
             ban = self._bans[name]
-            if not self._needs_data(disk):
+            if ban == POOL_FULL and source is not None and not self._needs_data(disk):
+                missed = max(source.used - part.volumes[data_volume(disk)].used, 1)
+                self._lacking[name] = LackingReplica(name=name, used=missed, priority=priorities.get(name, 0.0))
+            elif not self._needs_data(disk):
                 if ban or (name not in part.survey.resources and not self._is_background):
                     self._verdicts[name] = MAKE
                 if source is not None and name not in self._current and self._node in disk.nodes:
@@ -215,6 +218,9 @@ class _PoolRepair:
             room = thin_pool.size * MOST_PERCENT / 100 - thin_pool.used - copying
             lacking = list(self._lacking.values())
             self._verdicts |= repair_plan.plan_repair(lacking, room=room, current=self._current, is_copying=copying > 0)
+        if self._is_background:
+            # Nothing tells the timer when there is room, so it keeps looking.
+            self._verdicts |= {name: WAIT for name in self.list_names(NO_ROOM) if self._bans[name] == POOL_FULL}
 
     def _describe(self, disk: PoolDisk, source: Volume) -> LackingReplica:
         base = repair_plan.find_base(disk, [self._disks[name] for name in self._sources])
@@ -241,7 +247,7 @@ class _PoolRepair:
         # A guest may run on a replica that is up without its disk.
         unmade = (name for name in self._lacking if self._verdicts[name] != MAKE and name not in self._replicas)
         # A ban that has ended since the plan must not come back: another repair has made that replica.
-        later = [name for name in unmade if self._bans[name] != MISSING]
+        later = [name for name in unmade if self._bans[name] not in (MISSING, POOL_FULL)]
 
         def ban(root: Element) -> None:
             for name in later:
@@ -269,8 +275,8 @@ class _PoolRepair:
         pools = self._pools
         ban = self._bans[disk.name]
         source = self._sources.get(disk.name)
-        is_extended = ban == TOO_SMALL and disk.name not in self._lacking
-        pools.report(f"{disk.name}: {'extending its' if is_extended else 'making a'} replica on {self._node}")
+        steps = {} if self._needs_data(disk) else {TOO_SMALL: "extending its", POOL_FULL: "starting its"}
+        pools.report(f"{disk.name}: {steps.get(ban, 'making a')} replica on {self._node}")
         size = max(disk.size, disk.work_size, source.size if source else 0)
         rendered = self._storage.render_resource(disk)
         self._storage.on_each([self._node], lambda _part: self._make_volumes(disk, size, rendered))

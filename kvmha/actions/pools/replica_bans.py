@@ -1,4 +1,4 @@
-"""The constraints that keep a replica from a node on which it is missing or too small, until that is repaired.
+"""The constraints that keep a replica from a node on which it is missing, too small or without room, until a repair.
 
 Invariant: the ban is written before the node could start the replica, and goes after the replica is made. Its start
 would fail without the volumes, and DRBD gives up the connection to a replica that is too small.
@@ -9,13 +9,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from kvmha.cluster.description.resource_ids import drbd_clone_id
-from kvmha.policy.pool_state import PoolProblem, PoolSample, name_first
-from kvmha.policy.pools import MISSING, TOO_SMALL, PoolDisk
+from kvmha.policy.pool_state import MORE_ROOM, PoolProblem, PoolSample, name_first
+from kvmha.policy.pools import MISSING, POOL_FULL, TOO_SMALL, PoolDisk
 from kvmha.policy.protection import REDUCED
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, Element, editor
 
-WORDS = {MISSING: "has no replica of", TOO_SMALL: "has too small a replica of"}
+WORDS = {
+    MISSING: "has no replica of",
+    TOO_SMALL: "has too small a replica of",
+    POOL_FULL: "has no room for its replica of",
+}
 
 
 def _ban_id(clone: str, node: str, reason: str) -> str:
@@ -28,7 +32,7 @@ def read(live: Cib, disk: PoolDisk) -> dict[str, str]:
     own = [each for each in live.locations if each.resource == clone]
     return {
         each.node: reason
-        for reason in (TOO_SMALL, MISSING)
+        for reason in (TOO_SMALL, POOL_FULL, MISSING)
         for each in own
         if each.id == _ban_id(clone, each.node, reason)
     }
@@ -58,6 +62,11 @@ def list_due(live: Cib, disks: Collection[PoolDisk]) -> Iterator[tuple[str, str,
         yield from ((node, WORDS[reason], disk) for node, reason in read(live, disk).items())
 
 
+def _advise_repair(node: str) -> str:
+    remedy = advise(f"kvmha pool repair {node}", "shows what delays that", condition="if not,")
+    return f"{node} catches up by itself when it is back; " + remedy
+
+
 def with_problems(sample: PoolSample, live: Cib, disks: Collection[PoolDisk]) -> PoolSample:
     """Return the sample of a pool with the repairs that are due in it now."""
     names: dict[tuple[str, str], list[str]] = {}
@@ -67,8 +76,7 @@ def with_problems(sample: PoolSample, live: Cib, disks: Collection[PoolDisk]) ->
         PoolProblem(
             level=REDUCED,
             said=f"{node} {words} {name_first(each)}",
-            remedy=f"{node} catches up by itself when it is back; "
-            + advise(f"kvmha pool repair {node}", "shows what delays that", condition="if not,"),
+            remedy=MORE_ROOM["drbd"].format(place=sample.place) if words == WORDS[POOL_FULL] else _advise_repair(node),
         )
         for (node, words), each in sorted(names.items())
     )

@@ -14,6 +14,7 @@ from kvmha.policy import guest_state
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.formats import format_list
 from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.migration_preflight import PAUSED_FOR_ROOM
 from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import definition, migration_parameters
 from kvmha.resources.virtual_domain.params import PARAMS
@@ -24,6 +25,7 @@ from kvmha.tools.pacemaker import cib, crm_mon, guest_definitions
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import own_properties
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
+from kvmha.tools.qemu import qemu_process
 
 CONTAINER_AGENTS = ("ocf:heartbeat:podman", "ocf:heartbeat:docker")
 
@@ -154,6 +156,8 @@ class GuestResource:
             return self._read_stored_definition(), "not running"
         self.identity = domain.identity
         self.is_persistent = domain.is_persistent and definition.is_kept_by_libvirt(self)
+        if (domain.seen.state, domain.seen.reason) == ("paused", "user") and qemu_process.parse_no_room_mark(xml):
+            return xml, PAUSED_FOR_ROOM
         is_stalled = (domain.seen.state, domain.seen.reason) == guest_state.IO_ERROR
         return xml, guest_state.PAUSED_BY_IO_ERROR if is_stalled else domain.seen.state
 

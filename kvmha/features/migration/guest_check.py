@@ -12,6 +12,7 @@ from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import service_probe
+from kvmha.tools.qemu import qemu_process
 
 SCRIPT_TIMEOUT_S = 30.0
 
@@ -69,12 +70,17 @@ def check_guest(context: MigrationContext, move: PacemakerMove) -> tuple[CheckRe
         domain = libvirt.domain(guest.identity)
         state = " ".join((domain.seen.state, domain.seen.reason)) if domain is not None else "no such domain"
         is_running = domain is not None and domain.seen.state == "running"
-        results.append(CheckResult(code="runs", is_well=is_running, message=f"libvirt on {move.target}: {state}"))
+        xml = libvirt.live_definition(guest.identity) or ""
+        # The watch of that node resumes it; until then it answers nothing.
+        waits_for_room = state == "paused user" and bool(qemu_process.parse_no_room_mark(xml))
+        message = f"libvirt on {move.target}: {state}"
+        results.append(CheckResult(code="runs", is_well=is_running or waits_for_room, message=message))
         left_over = guest.libvirt(move.source).domain(guest.identity)
         if left_over is not None and left_over.is_active:
             message = f"libvirt on {move.source}: still has an active copy"
             results.append(CheckResult(code="left-over", is_well=False, message=message))
-        xml = libvirt.live_definition(guest.identity) or ""
+        if waits_for_room:
+            return tuple(results)
         if has_connected_agent(xml):
             silence = libvirt.agent_error(guest.identity)
             results.append(CheckResult(code="agent", is_well=not silence, message=silence or "guest agent: answers"))

@@ -1,6 +1,6 @@
 """Pause the guests of a thin pool of this node just before it is full, and resume them when there is room.
 
-Snapshots give way first.
+Snapshots give way first, and then the replicas of other nodes' guests (``room_elsewhere``).
 
 A pool that fills up between two runs lets its writes wait without a limit: an error would detach the replicas on all
 nodes. No guest is paused then: QEMU would wait for its writes, and hold a thread of libvirt meanwhile.
@@ -19,6 +19,7 @@ from kvmha.actions.pools.live_pools import open_pools
 from kvmha.errors import UserError
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.blocked_guests import has_copy_on
+from kvmha.features.reconcile.room_elsewhere import read_mark, stop_replicas
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.policy import guest_state, pool_state, pool_users, thin_room
@@ -53,7 +54,7 @@ def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> b
         say("writes to a full thin pool now wait until there is free space (no_space_timeout 0)")
     spaces = thin_pools.query_spaces(host, sorted({disk.place for disk in disks}))
     errors: list[str] = []
-    waiting = [guest for guest in _list_guests(context) if _read_mark(guest)]
+    waiting = [guest for guest in _list_guests(context) if read_mark(guest)]
     resumed = [guest for guest in waiting if _resume(context, guest, spaces, say, errors)]
     guards = [_PoolGuard(context, [disk for disk in disks if disk.place == place], say) for place in spaces]
     has_changed = [guard.run(space) for guard, space in zip(guards, spaces.values())]
@@ -71,10 +72,6 @@ def _list_guests(context: MigrationContext) -> list[GuestResource]:
     return [guest for guest in context.guests_on(context.here) if guest.identity.name]
 
 
-def _read_mark(guest: GuestResource) -> dict[str, str]:
-    return qemu_process.parse_no_room_mark(qemu_process.read_status_xml(guest.host, guest.identity))
-
-
 def _read_state(guest: GuestResource) -> GuestState | None:
     """Return the state of a guest's process, unless it migrates."""
     state, operation = qemu_process.read_operation(guest.host, guest.identity) or (None, "")
@@ -89,7 +86,7 @@ def _resume(
     errors: list[str],
 ) -> bool:
     """Resume a marked guest if there is room, and tell whether it waits no more. It may be from another node."""
-    mark = _read_mark(guest)
+    mark = read_mark(guest)
     state = _read_state(guest)
     if not mark or state is None:
         return False
@@ -172,8 +169,12 @@ class _PoolGuard:
             return not last.get("full")
         for part in _list_short_parts(space, growth, elapsed_s):
             paused = [guest.name for guest in _list_guests(self._context) if self._pause(guest, space, part)]
+            has_stopped = self._stop_replicas()
             if paused:
                 self._alert(f"is nearly full; paused until there is free space: {', '.join(paused)}", part)
+            elif has_stopped:
+                self._alert("is nearly full; the guests of other nodes run without their replicas there", part)
+            if paused or has_stopped:
                 return True
         return bool(not last or last.get("full") or self.room.removed or self.room.extended)
 
@@ -200,6 +201,13 @@ class _PoolGuard:
             space = query_space()
             self._note(space)
         return space
+
+    def _stop_replicas(self) -> bool:
+        try:
+            return stop_replicas(self._context, self._place, self._say)
+        except CommandError as error:
+            self.errors.append(f"the replicas in {self._place} were not stopped: {error}")
+            return False
 
     def _note(self, space: PoolSpace) -> dict[str, str]:
         values = {part: str(getattr(space, part).used) for part in PARTS}

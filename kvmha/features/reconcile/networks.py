@@ -1,28 +1,22 @@
-"""Report the guests' networks that are cut on this node, keep guests from such nodes, and migrate this node's away.
-
-Invariant: a guest leaves only live, by a migration that kvmha balance would also make. Any other stays, and runs on.
-"""
+"""Report the guests' networks that are cut here, keep guests from such nodes, and migrate this node's away."""
 
 from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Mapping
 
-from kvmha import alert, decision_journal
-from kvmha.actions.command_frame.frame import operate
+from kvmha import alert
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.cluster.state import node_bridges
 from kvmha.errors import UserError
 from kvmha.features.migration import balance
 from kvmha.features.migration.context import MigrationContext
-from kvmha.features.migration.migrate import run_migration
-from kvmha.features.migration.supervision import Reporter
+from kvmha.features.reconcile import departures
 from kvmha.features.reconcile.ports import put_ports_back
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.policy import cut_networks
-from kvmha.policy.claims import MIGRATE
 from kvmha.policy.cut_networks import CutNetworks
 from kvmha.remedy import without_subject
 from kvmha.tools.libvirt import network_bridges
@@ -36,13 +30,6 @@ TIMEOUT_S = 20.0
 
 ALERTED = "watch-alerted-cuts"
 """State files by node: ``since`` of its last report for which this node has sent an alert."""
-
-NOT_BEFORE = "/run/kvmha/watch-stays"
-"""A folder with a file for each guest that could not leave: the time before which it is not tried again."""
-
-# Seconds until then, after a refusal and after a migration that was begun.
-REFUSED_S = 120.0
-FAILED_S = 3600.0
 
 
 def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:
@@ -156,53 +143,18 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
         cut = cut_networks.find_cut_nodes(facts.cut_networks, names)
         targets = [node for node in _list_usable(context, facts, guest.id) if node not in cut]
         is_here = seen is not None and seen.nodes == (context.here,)
-        if not (is_here and targets and still_cut.intersection(names) and _is_due(host, guest.id)):
+        if not (is_here and targets and still_cut.intersection(names) and departures.is_due(host, guest.id)):
             continue
         if not consent.may_act(context.document, context.status, guest.id):
             continue
         if not is_quiet(host):
             break
         try:
-            _migrate(host, guest.id, targets, cut[context.here], say)
+            departures.migrate(host, guest.id, targets, cut[context.here], "its network", say)
         except (UserError, CommandError) as error:
-            _postpone(host, guest.id, REFUSED_S)
+            departures.postpone(host, guest.id, departures.REFUSED_S)
             say(f"{guest.id}: stays without its network: {without_subject(guest.id, error)}")
         else:
             apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
             break
     return False
-
-
-def _migrate(host: Host, name: str, targets: list[str], reason: str, say: Callable[[str], None]) -> None:
-    """Migrate a guest to the first of these nodes that can take it live. Raises UserError if none can."""
-    with operate(host, "cluster watch", name, kind=MIGRATE, details=reason, is_background=True) as operation:
-        context = MigrationContext(host)
-        refusals = []
-        guest = context.guest(name)
-        for target in targets:
-            try:
-                plan, _seconds = balance.plan_live_migration(context, guest, context.here, target)
-                break
-            except UserError as error:
-                refusals.append(f"to {target}: {error}")
-        else:
-            raise UserError("; ".join(refusals))
-        operation.proceed()
-        _postpone(host, name, FAILED_S)
-        decision_journal.log_warning(f"{name}: migrates to {target}: {reason}", guests=(name,), target=target)
-        result = run_migration(context, guest, plan, Reporter(), compares_performance=False)
-        if result.is_well:
-            host.remove(f"{NOT_BEFORE}/{name}")
-        say(f"{name}: {result.move.state} ({result.move.reason or f'now on {target}, which has its network'})")
-        operation.end(0 if result.is_well else 1)
-
-
-def _is_due(host: Host, name: str) -> bool:
-    try:
-        return not 0 < float(host.read(f"{NOT_BEFORE}/{name}")) - host.now() <= FAILED_S + 1
-    except (OSError, ValueError):
-        return True
-
-
-def _postpone(host: Host, name: str, seconds: float) -> None:
-    host.write(f"{NOT_BEFORE}/{name}", f"{host.now() + seconds:.0f}")

@@ -38,6 +38,7 @@ from kvmha.features.reconcile import (
     networks,
     old_forms,
     replicas,
+    room_elsewhere,
     thin_pool_repairs,
 )
 from kvmha.features.reconcile.failed_fencings import retry_fencings
@@ -159,6 +160,7 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
         functools.partial(free_guests, context, facts, retries, say),
         functools.partial(end_stays, context, facts, retries),
         functools.partial(networks.move_guest_away, context, facts, say),
+        functools.partial(room_elsewhere.move_paused_guest, context, say),
         functools.partial(addresses.record_addresses, context, say),
         functools.partial(answered_probes.record_answers, context),
         functools.partial(history.forget_migrations, context),

@@ -46,9 +46,9 @@ losetup --find --show /var/tmp/new.img
 """
 
 
-def is_online(pair, name):
+def are_online(pair):
     status = pair.status()
-    return status is not None and any(each.name == name and each.is_online for each in status.nodes)
+    return status is not None and all(each.is_online and not each.is_pending for each in status.nodes)
 
 
 def test_no_guest_restarts_from_the_failure_of_a_disk_to_its_replacement(writing, request):
@@ -69,7 +69,7 @@ def test_no_guest_restarts_from_the_failure_of_a_disk_to_its_replacement(writing
     assert pair.lab.leader("n2") == boots["n2"]
     pair.lab.heal("n1")
     pair.back("n1")
-    pair.wait("n1 has joined", lambda: is_online(pair, "n1"))
+    pair.wait("n1 has joined", lambda: are_online(pair))
     pair.assert_went_on(alone)
 
     page = (request.config.rootpath / "docs/disks.md").read_text()

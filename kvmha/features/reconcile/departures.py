@@ -1,0 +1,65 @@
+"""Migrate a guest from a node on which it cannot work, and keep its turn if that fails.
+
+Invariant: a guest leaves only live, by a migration that kvmha balance would also make. Any other stays.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from kvmha import decision_journal
+from kvmha.actions.command_frame.frame import operate
+from kvmha.errors import UserError
+from kvmha.features.migration import balance
+from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.migrate import run_migration
+from kvmha.features.migration.supervision import Reporter
+from kvmha.host import Host
+from kvmha.policy.claims import MIGRATE
+
+NOT_BEFORE = "/run/kvmha/watch-stays"
+"""A folder with a file for each guest that could not leave: the time before which it is not tried again."""
+
+# Seconds until then, after a refusal and after a migration that was begun.
+REFUSED_S = 120.0
+FAILED_S = 3600.0
+
+
+def migrate(host: Host, name: str, targets: list[str], reason: str, gain: str, say: Callable[[str], None]) -> None:
+    """Migrate a guest to the first of these nodes that can take it live. Raises UserError if none can.
+
+    ``gain`` is what it has there.
+    """
+    with operate(host, "cluster watch", name, kind=MIGRATE, details=reason, is_background=True) as operation:
+        context = MigrationContext(host)
+        refusals = []
+        guest = context.guest(name)
+        for target in targets:
+            try:
+                plan, _seconds = balance.plan_live_migration(context, guest, context.here, target)
+                break
+            except UserError as error:
+                refusals.append(f"to {target}: {error}")
+        else:
+            raise UserError("; ".join(refusals))
+        operation.proceed()
+        postpone(host, name, FAILED_S)
+        decision_journal.log_warning(f"{name}: migrates to {target}: {reason}", guests=(name,), target=target)
+        result = run_migration(context, guest, plan, Reporter(), compares_performance=False)
+        if result.is_well:
+            host.remove(f"{NOT_BEFORE}/{name}")
+        say(f"{name}: {result.move.state} ({result.move.reason or f'now on {target}, which has {gain}'})")
+        operation.end(0 if result.is_well else 1)
+
+
+def is_due(host: Host, name: str) -> bool:
+    """Tell whether a guest may be tried."""
+    try:
+        return not 0 < float(host.read(f"{NOT_BEFORE}/{name}")) - host.now() <= FAILED_S + 1
+    except (OSError, ValueError):
+        return True
+
+
+def postpone(host: Host, name: str, seconds: float) -> None:
+    """Leave a guest where it is for so long."""
+    host.write(f"{NOT_BEFORE}/{name}", f"{host.now() + seconds:.0f}")
