@@ -93,6 +93,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a node's libvirt does not answer, or contradicts the cluster (run kvmha status on each node)"
 
+      - alert: KvmhaRedundancyLost
+        expr: max by (job, point) (last_over_time(kvmha_point_level{point=~"links|certificates"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the {{ $labels.point }} need attention (run kvmha status)"
+
       - alert: KvmhaGuestStandsStill
         expr: max by (job, guest) (last_over_time(kvmha_guest_standstill[2m])) == 1
         for: 15m

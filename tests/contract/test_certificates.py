@@ -44,6 +44,14 @@ DYING_MV = """#!/bin/sh
 exec /bin/mv "$@"
 """
 
+# It fails, while a guest migrates for two seconds.
+MIGRATING_VIRT_ADMIN = """#!/bin/sh
+mkdir -p /run/libvirt/qemu
+echo "<job type='none' async='migration out' phase='perform3'/>" >/run/libvirt/qemu/web1.xml
+{ sleep 2; echo migrated >>/run/systemctl.log; rm /run/libvirt/qemu/web1.xml; } >/dev/null 2>&1 &
+exit 1
+"""
+
 LOAD_IN_QEMU = "qemu-img info --object tls-creds-x509,id=tls,dir=/etc/pki/qemu,endpoint=server null-co://"
 
 
@@ -184,6 +192,16 @@ def test_running_daemons_take_the_renewed_certificates_without_a_restart(hosts):
     hosts.assert_timeless()
     for node in NODES:
         assert "start" not in hosts.run(node, "cat /run/systemctl.log")
+
+
+def test_a_daemon_that_cannot_be_told_is_restarted_after_its_migrations(hosts):
+    hosts.install_old("3600 days ago")
+    assert hosts.start("n1") == ""
+    refusing = hosts.folder / "bin/virt-admin"
+    refusing.write_text(MIGRATING_VIRT_ADMIN)
+    refusing.chmod(0o755)
+    hosts.renew()
+    assert hosts.run("n1", "tail -n 4 /run/systemctl.log").startswith("migrated\ntry-restart libvirtd.service\n")
 
 
 @pytest.mark.parametrize("name", ["CA/cacert.pem", "libvirt/servercert.pem", "libvirt/private/serverkey.pem"])

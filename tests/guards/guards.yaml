@@ -2988,6 +2988,22 @@ network-cut-own-node:
   tests:
     - sim/test_same_things.py::test_a_guest_that_cannot_migrate_live_stays_and_runs_on
 
+port-down-on-purpose:
+  harm: a macvtap of a guest that is paused, or runs elsewhere, is set up and draws its traffic
+  file: tools/network/guest_ports.py
+  text: 'link.is_up or port.may_be_down or is_elsewhere'
+  instead: 'link.is_up or is_elsewhere'
+  tests:
+    - unit/tools/network/test_guest_ports.py::test_a_port_may_be_down_on_purpose
+
+authority-renewed:
+  harm: hosts keep an authority that ends, and then start no libvirt
+  file: features/apply/certificates.py
+  text: ' or _is_renewable(own_authority)'
+  instead: ''
+  tests:
+    - unit/features/apply/test_host_checks.py::test_an_authority_with_an_end_is_renewed_and_keeps_its_key
+
 port-unknown-vlans:
   harm: a guest of a VLAN is put back into the untagged network
   file: tools/network/guest_ports.py

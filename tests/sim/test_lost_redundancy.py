@@ -8,9 +8,11 @@ import pytest
 
 from tests.sim import clusters, invariants, lost_redundancy
 from tests.sim.test_dead_links import linked_pair
+from tests.sim.test_host_files import SETUP, with_sbd
 from tests.sim.test_needless_restarts import alerts, find
 from tests.sim.test_same_things import bridged, find_bad
 from tests.sim.tools import timers
+from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.links import is_reached
 
 pytestmark = pytest.mark.covers("kvmha/features/reconcile/")
@@ -96,3 +98,16 @@ def test_an_authority_is_named_90_days_before_its_end_and_again_later():
     lost_redundancy.end_all(world)
     world.sleep(timers.WATCH_S + 2)
     assert not read_point(world, "n1", "certificates")
+
+
+@pytest.mark.in_turns
+def test_the_command_that_renews_is_not_refused_while_no_libvirt_runs():
+    world = with_sbd()
+    for node in world.nodes.values():
+        lost_redundancy.age_certificates(world, node.name, -1)
+        node.part(Libvirtd).stop()
+    world.sleep(ALERTED_S)
+    world.kvmha("n1", f"{SETUP} --dry-run", rc=0)
+    lost_redundancy.end_all(world)
+    for node in world.nodes.values():
+        node.part(Libvirtd).start()

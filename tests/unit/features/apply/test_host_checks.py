@@ -175,6 +175,7 @@ def test_an_authority_with_an_end_is_renewed_and_keeps_its_key(tmp_path):
     new = Certified(old.folder)
     assert new.plan() == ((), ())
     assert new.plan(n2=old.hosts["n2"]) == (("n2",), ())
+    assert new.plan(n2=new.hosts["n2"].replace(authority=old.hosts["n2"].authority)) == (("n2",), ())
     (before,), (after,) = (x509.parse(each.hosts["n1"].authority) for each in (old, new))
     assert after == before.replace(begins_at=0, ends_at=x509.NO_END)
 
