@@ -1770,6 +1770,13 @@ thin-pool-device-empty:
   tests:
     - unit/features/apply/test_new_thin_pools.py::test_the_device_is_checked_again_before_it_is_written
 
+full-pool-peer-has-room:
+  harm: a replica is stopped for a nearly full pool although the other host's is as full
+  file: features/reconcile/room_elsewhere.py
+  text: ' and not (space.data.is_tight or space.metadata.is_tight)'
+  tests:
+    - sim/test_full_pools.py::test_no_replica_is_stopped_while_the_other_host_has_no_room_either
+
 dead-group-works-again:
   harm: pool repair removes a volume group that works, such as the one which a second command has just made
   file: features/apply/dead_groups.py
