@@ -717,30 +717,14 @@ class Host:
         if self.is_stuck(pid):
             return UNREADABLE if self.process(pid) else ()
         results: list[bytes | OSError] = []
-        done = _thread.allocate_lock()
-        done.acquire()
 
         def read() -> None:
             try:
                 results.append(self.read_bytes(f"/proc/{pid}/cmdline", limit=1024 * 1024))
             except OSError as error:
                 results.append(error)
-            finally:
-                done.release()
 
-        try:
-            posix.readlink(f"/proc/{pid}/exe")
-        except FileNotFoundError:
-            # Most are threads of the kernel, which have no memory to wait for; ours would cost ten times the read.
-            read()
-        except OSError:
-            pass
-        try:
-            if not results:
-                _thread.start_new_thread(read, ())
-        except RuntimeError:
-            # The machine has no thread to spare.
-            read()
+        done = _Reader.begin(read)
         if not done.acquire(timeout=ARGUMENTS_LIMIT_S if len(_STUCK_READS) < 3 else ARGUMENTS_LIMIT_S / 10):
             _STUCK_READS[pid] = done
             return UNREADABLE
@@ -852,6 +836,55 @@ class Host:
             return bool(poll.poll(wait * 1000))
         finally:
             posix.close(fd)
+
+
+class _Reader:
+    """A thread that makes one read after another, so that a look at all processes does not start one for each."""
+
+    IDLE_S = 1.0
+
+    def __init__(self) -> None:
+        self._asked = _thread.allocate_lock()
+        self._asked.acquire()
+        self._jobs: list[tuple[Callable[[], None], _thread.LockType]] = []
+        _thread.start_new_thread(self._serve, ())
+
+    @classmethod
+    def begin(cls, read: Callable[[], None]) -> _thread.LockType:
+        """Have an idle thread, or a new one, make a read; return a lock that is held until that has ended."""
+        done = _thread.allocate_lock()
+        try:
+            reader = _IDLE_READERS.pop()
+        except IndexError:
+            try:
+                reader = cls()
+            except RuntimeError:
+                # The machine has no thread to spare.
+                read()
+                return done
+        done.acquire()
+        reader._jobs.append((read, done))
+        reader._asked.release()
+        return done
+
+    def _serve(self) -> None:
+        while True:
+            if self._asked.acquire(timeout=self.IDLE_S):
+                read, done = self._jobs.pop()
+                read()
+                _IDLE_READERS.append(self)
+                done.release()
+                continue
+            try:
+                _IDLE_READERS.remove(self)
+                return
+            except ValueError:
+                # Somebody has taken it just now.
+                continue
+
+
+_IDLE_READERS: list[_Reader] = []
+posix.register_at_fork(after_in_child=_IDLE_READERS.clear)
 
 
 def _add_system_calls() -> None:

@@ -12,7 +12,7 @@ import pytest
 from kvmha.host import SIGTERM, Host
 from kvmha.resources.drbd import lasting_file
 from kvmha.tools.libvirt import Libvirt, domain_log
-from kvmha.tools.qemu import qemu_process, stuck_process
+from kvmha.tools.qemu import qemu_process
 from tests import private_libvirt
 
 pytestmark = pytest.mark.covers("kvmha/resources/", "kvmha/tools/qemu/")
@@ -27,6 +27,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.tools.qemu import qemu_process
 folder, uuid = sys.argv[1:]
 qemu_process.STATUS_FOLDER = folder
+qemu_process.STUCK_MARKS = f"{folder}/marks"
 host = Host()
 with open(f"{folder}/web1.pid", "w") as pid_file:
     qemu = subprocess.Popen(["sleep", "60"], stdin=pid_file)
@@ -39,8 +40,10 @@ for process in (qemu, foreign):
 web1 = GuestIdentity(name="web1", uuid=uuid)
 assert host.cmdline(foreign.pid) == UNREADABLE
 assert qemu_process.read_status(host, web1).pid == qemu.pid
-assert host.is_stuck(qemu.pid, wait=0.1) and not host.is_stuck(os.getpid())
+assert not host.is_stuck(qemu.pid), "its arguments were not asked for"
 assert qemu_process.find_processes(host, web1) == [qemu.pid]
+assert host.is_stuck(qemu.pid, wait=0.1) and not host.is_stuck(os.getpid())
+assert host.list_names(qemu_process.STUCK_MARKS) == ["web1"]
 assert qemu_process.find_processes(host, GuestIdentity(name="db1", uuid=uuid[::-1])) == []
 assert host.kill(qemu.pid, SIGKILL, still=lambda: qemu_process.is_process_of_guest(host, qemu.pid, web1), wait=30)
 qemu.wait()
@@ -105,8 +108,9 @@ def test_what_a_real_qemu_shows_without_its_arguments_and_when_its_main_loop_han
     with daemon:
         guest = daemon.guest("shop", vda="raw")
         pid = qemu_process.read_status(host, guest).pid
-        assert stuck_process.identify(host, pid) == guest
-        assert f"{qemu_process.STATUS_FOLDER}/shop.pid" in [host.link(f"/proc/{pid}/fd/{fd}") for fd in range(100)]
+        assert qemu_process.read_noted_identity(host, "shop") == guest
+        assert qemu_process.find_by_pid_file(host, pid) == "shop"
+        assert qemu_process.read_status(host, guest.replace(uuid=UUID)) is None
         assert any(not is_waiting() for _ in host.poll(30, 0.1))
         pipe = tmp_path / "nobody-reads"
         os.mkfifo(pipe)

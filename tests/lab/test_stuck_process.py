@@ -24,13 +24,13 @@ def test_a_stuck_qemu_costs_no_other_guest_anything(cluster):
     try:
         cluster.run(node, "mount", "--bind", PIPE, arguments)
         assert cluster.run(node, "timeout", "1", "cat", arguments, ok=None).rc == 124
-        reason = f"{stuck.name} is stuck"
-        cluster.wait(reason, lambda: reason in cluster.run(node, "kvmha", "status", "--json", ok=None).out)
 
         # Its arrival, and the stop after it has left, each look at all processes of the node.
         cluster.move(other.name, node)
         cluster.move(other.name, other.prefers)
         assert cluster.wait("the other guest answers", lambda: cluster.boot_id(other.name)) == boot_id
+        reason = f"{stuck.name} is stuck"
+        cluster.wait(reason, lambda: reason in cluster.run(node, "kvmha", "status", "--json", ok=None).out)
         assert read_pid(cluster, node, stuck.name) == pid
 
         cluster.run(node, "kvmha", "guest", "restart", stuck.name, "--force", timeout=300)

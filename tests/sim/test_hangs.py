@@ -24,16 +24,26 @@ def test_a_stuck_qemu_is_named_and_ended_and_no_other_guest_notices():
     world = pair.busy_pair()
     before = list_processes(world)
     hangs.stick_process(before["db1"])
-    pass_time(world, 30)
-    assert "db1 is stuck: its QEMU waits in the kernel" in world.kvmha("n2", "status --json").out
     world.guests.allow("web1", END)
     world.kvmha("n2", "guest restart web1", rc=0)
     world.kvmha("n2", "migrate mail n1", rc=0)
+    pass_time(world, 30)
+    assert "db1 is stuck: its QEMU waits in the kernel" in world.kvmha("n2", "status --json").out
     assert before["db1"].is_alive
     world.guests.allow("db1", END)
     world.kvmha("n2", "guest restart db1", rc=0)
     assert not before["db1"].is_alive
     assert before["shop"].is_alive
+
+
+def test_the_monitor_finds_a_stuck_qemu_by_its_main_thread():
+    world = pair.pair()
+    process = find(world, "web1").process
+    hangs.stick_process(process)
+    process.state = "D"
+    pass_time(world, 30)
+    assert "monitor web1: 190 web1 is stuck" in world.story()
+    process.state = "S"
 
 
 def test_a_stuck_foreign_process_holds_up_no_failover():

@@ -43,9 +43,6 @@ CODES = {
     guest_state.STOPPED: codes.NOT_RUNNING,
 }
 
-STUCK_S = 4.0
-"""Seconds that a guest's own QEMU gets beyond the limit for the arguments of any process."""
-
 
 class VirtualDomain(Agent):
     """The agent: a table, and one method for each action."""
@@ -138,10 +135,11 @@ class VirtualDomain(Agent):
                 return code
         if self.param("on_ioerror") == guest_state.RESUME and status.state in guest_state.AWAKE:
             started_domains.forget_resume(self.host, self.env.instance)
-        if status.state in guest_state.AWAKE and self.host.is_stuck(
-            status.pid, wait=min(STUCK_S, self.time_left() / 4)
-        ):
-            return self.degraded(f"{guest.label} {guest_state.STUCK} (process {status.pid})")
+        if status.state in guest_state.AWAKE and self.host.exists(f"{qemu_process.STUCK_MARKS}/{guest.name}"):
+            from kvmha.resources.virtual_domain import hung_qemu
+
+            if reason := hung_qemu.describe_stuck(self, guest, status.pid):
+                return self.degraded(reason)
         if self.env.check_level >= 10 and status.state in guest_state.AWAKE:
             from kvmha.resources.virtual_domain import deep_monitor
 

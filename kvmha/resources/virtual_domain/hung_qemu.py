@@ -1,4 +1,4 @@
-"""The monitor of a guest whose QEMU was not seen waiting for events: is its main loop busy, or does it hang?
+"""The monitor of a guest whose QEMU is suspect: it has not shown its arguments, or was not seen waiting for events.
 
 One that hangs serves no disk, no network and no migration, while libvirt calls the guest running. It is not restarted:
 what it waits for may come back, and would hold up the next QEMU too.
@@ -6,8 +6,11 @@ what it waits for may come back, and would hold up the next QEMU too.
 
 from __future__ import annotations
 
+import contextlib
+
+from kvmha.host import UNREADABLE
 from kvmha.ocf import codes
-from kvmha.policy.guest_state import HANGS
+from kvmha.policy.guest_state import HANGS, STUCK
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -18,6 +21,19 @@ if TYPE_CHECKING:
 WATCH_S = 1.0
 INTERVAL_S = 0.02
 
+STUCK_S = 4.0
+"""Seconds that a guest's own QEMU gets beyond the limit for the arguments of any process."""
+
+
+def describe_stuck(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> str:
+    """Return the reason if the QEMU does not show its arguments; else nothing, and remove its mark."""
+    host = agent.host
+    if host.cmdline(pid) == UNREADABLE and host.is_stuck(pid, wait=min(STUCK_S, agent.time_left() / 4)):
+        return f"{guest.label} {STUCK} (process {pid})"
+    with contextlib.suppress(OSError):
+        host.remove(f"{qemu_process.STUCK_MARKS}/{guest.name}")
+    return ""
+
 
 def monitor_main_loop(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> int:
     """Return DEGRADED if the main loop goes on waiting, and does not answer libvirt either."""
@@ -26,6 +42,8 @@ def monitor_main_loop(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> i
         return codes.SUCCESS
     if agent.find_fencing_wait():
         return codes.SUCCESS
+    if reason := describe_stuck(agent, guest, pid):
+        return agent.degraded(reason)
     from kvmha.tools.libvirt import LibvirtError
 
     try:

@@ -17,6 +17,9 @@ STATUS_FOLDER = "/run/libvirt/qemu"
 DEFINITIONS_FOLDER = "/etc/libvirt/qemu"
 """Where it keeps the definitions of persistent domains (src/qemu/qemu_conf.c)."""
 
+STUCK_MARKS = "/run/kvmha/stuck-qemu"
+"""An empty file for each domain whose QEMU has not shown its arguments, until its monitor finds that it does."""
+
 NOT_QEMU = frozenset(
     (
         "sh",
@@ -142,9 +145,38 @@ def read_status(host: Host, guest: GuestIdentity) -> GuestState | None:
     if not name:
         return None
     status = _read_noted_state(host, name)
-    # What libvirt noted needs no look at the program: it is QEMU, whatever it is called.
-    process_guest = _identify(host, status.pid) if status is not None and status.pid else None
+    if status is None or not status.pid:
+        return None
+    # What libvirt noted is QEMU, whatever it is called. One that is ending has lost its program.
+    if find_by_pid_file(host, status.pid) == name and host.exe(status.pid):
+        # That spares a healthy monitor the arguments, which take a thread.
+        process_guest: GuestIdentity | None = read_noted_identity(host, name)
+    else:
+        process_guest = _identify(host, status.pid)
     return status if process_guest is not None and is_same_guest(guest, process_guest) else None
+
+
+def read_noted_identity(host: Host, name: str) -> GuestIdentity:
+    """Return a domain's name, with the UUID of its status file."""
+    text = read_status_xml(host, GuestIdentity(name=name))
+    return GuestIdentity(name=name, uuid=text.partition("<uuid>")[2].partition("</uuid>")[0].lower())
+
+
+def find_by_pid_file(host: Host, pid: int) -> str:
+    """Return the domain whose pid file a process has open, or nothing.
+
+    libvirt leaves it open and locked in each QEMU (virExec), also in one that it has forgotten after a destroy.
+    """
+    try:
+        numbers = sorted(host.list_names(f"/proc/{pid}/fd"), key=int)
+    except OSError:
+        return ""
+    for number in numbers:
+        folder, _, file = host.link(f"/proc/{pid}/fd/{number}").removesuffix(" (deleted)").rpartition("/")
+        # driver.pid is that of libvirt's daemon. A path of another mount namespace may begin above our root.
+        if folder.endswith(STATUS_FOLDER) and file.endswith(".pid") and file != "driver.pid":
+            return file.removesuffix(".pid")
+    return ""
 
 
 def find_marked_guest(host: Host, resource: str) -> GuestIdentity | None:

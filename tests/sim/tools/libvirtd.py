@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import os
 import time
 
 from tests.sim import programs
@@ -178,6 +179,7 @@ class Domain:
         qemu.disks = dict(reversed(qemu.disks.items()))
         self.node.files.put(f"{self.folder}/monitor.sock", MonitorSocket(qemu))
         self.node.files.put(f"{STATUS_FOLDER}/{self.name}.pid", str(qemu.process.pid))
+        qemu.process.open_files.insert(0, (f"{STATUS_FOLDER}/{self.name}.pid", os.O_WRONLY))
         self.is_starting = not is_incoming
         self.set_state("paused", "migration" if is_incoming else "starting up")
         return qemu
