@@ -494,6 +494,38 @@ copy-disks-checksum:
 
 # ---------------------------------------------------------------------------------------------------------- DRBD
 
+survivor-by-data-in-trouble:
+  harm: a host without a disk stays the survivor while the cluster is busy, and switches off the only copy in a split
+  file: policy/survivor.py
+  text: '() if holder else _reasons_to_wait(snapshot, choice)'
+  instead: '_reasons_to_wait(snapshot, choice)'
+  tests:
+    - unit/policy/test_survivor.py::test_in_trouble_the_delay_moves_for_data_and_for_nothing_else
+
+survivor-chosen-at-once:
+  harm: a host without a disk stays the survivor for a minute
+  file: resources/drbd/promotion_score.py
+  text: 'if _is_current(before) and not _is_current(value):'
+  instead: 'if False:'
+  tests:
+    - unit/resources/drbd/test_promotion_score.py::test_a_score_that_falls_has_the_survivor_chosen_at_once_and_once
+
+no-start-without-disk:
+  harm: a guest boots on a host without a disk, while the host with its data goes down
+  file: policy/promotion.py
+  text: 'scores.remote if replica.is_promoted else 0'
+  instead: 'scores.remote'
+  tests:
+    - unit/resources/drbd/test_promotion_score.py::test_the_score_falls_also_where_no_guest_migrates
+
+no-migration-on-failed-replica:
+  harm: a transition cannot end, and a guest stays without a disk beside a host with its data
+  file: resources/drbd/promotion_score.py
+  text: 'FAILED_IN_USE if is_held else NONE'
+  instead: 'NONE'
+  tests:
+    - unit/resources/drbd/test_promotion_score.py::test_no_guest_migrates_from_or_to_a_replica_that_has_failed
+
 stalled-resync-gives-way:
   harm: one resync that stands still takes the failover from all guests
   file: features/reconcile/resync_order.py
