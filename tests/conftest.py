@@ -15,7 +15,7 @@ pytest.register_assert_rewrite(
     "tests.zoo.keeper", "tests.zoo.copies", "tests.zoo.devices", "tests.zoo.restores", "tests.zoo.one_node"
 )
 
-pytest_plugins = ["tests.allowed_skips", "tests.sim.plugin"]
+pytest_plugins = ["tests.allowed_skips", "tests.loopback", "tests.sim.plugin"]
 
 CHECKOUT = Path(__file__).resolve().parent.parent
 
