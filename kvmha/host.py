@@ -724,7 +724,7 @@ class Host:
             except OSError as error:
                 results.append(error)
 
-        done = _Reader.begin(read)
+        done = _Reader.start_read(read)
         if not done.acquire(timeout=ARGUMENTS_LIMIT_S if len(_STUCK_READS) < 3 else ARGUMENTS_LIMIT_S / 10):
             _STUCK_READS[pid] = done
             return UNREADABLE
@@ -850,7 +850,7 @@ class _Reader:
         _thread.start_new_thread(self._serve, ())
 
     @classmethod
-    def begin(cls, read: Callable[[], None]) -> _thread.LockType:
+    def start_read(cls, read: Callable[[], None]) -> _thread.LockType:
         """Have an idle thread, or a new one, make a read; return a lock that is held until that has ended."""
         done = _thread.allocate_lock()
         try:

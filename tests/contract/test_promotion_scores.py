@@ -42,7 +42,9 @@ class Node(FakeHost):
         self.commands[("drbdadm", "dump-xml", "r0")] = DUMP
 
     def run(self, *argv, **options):
-        if argv[0] == "crm_attribute" and "--delete" in argv:
+        if "drbd-failed-r0" in argv:
+            self.commands[argv] = ""
+        elif argv[0] == "crm_attribute" and "--delete" in argv:
             self.score = ""
             self.commands[argv] = ""
         elif argv[0] == "crm_attribute" and "--update" in argv:

@@ -26,7 +26,7 @@ stuck-qemu-of-nobody:
 
 stuck-foreign-process:
   harm: a stuck process of another program is killed for a guest, or fails every stop on its node
-  file: tools/qemu/stuck_process.py
+  file: tools/qemu/qemu_process.py
   text: 'if not name and program and not program.startswith(EMULATORS):'
   instead: 'if False:'
   tests:

@@ -34,7 +34,7 @@ def test_each_service_asks_first_or_waits_for_a_file_of_kvmha_or_is_off(checkout
     for service in folder.glob("*.service"):
         text = "".join(unit.read_text() for unit in folder.glob(f"{service.stem}.*"))
         asks = f"\nExecCondition=/usr/lib/kvmha/has-work {service.stem.removeprefix('kvmha-')}\n" in text
-        waits = re.search(r"^(Condition)?(PathExists|DirectoryNotEmpty)=/(run|var/lib)/.*kvmha", text, re.MULTILINE)
+        waits = re.search(r"^(Condition)?(PathExists|DirectoryNotEmpty)=\|?/(run|var/lib)/.*kvmha", text, re.MULTILINE)
         assert service.stem not in enabled if service.name in OFF_UNTIL_ENABLED else asks or waits, service.name
 
 

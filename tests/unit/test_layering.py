@@ -108,7 +108,7 @@ HOT = {
     "kvmha.resources.virtual_domain.params", "kvmha.resources.virtual_domain.started_domains",
     "kvmha.resources.virtual_domain.firmware_watch", "kvmha.resources.virtual_domain.storage_watch",
 }  # fmt: skip
-LIGHT = {"__future__", "os", "posix", "sys", "time", "select", "errno"}
+LIGHT = {"__future__", "_thread", "os", "posix", "sys", "time", "select", "errno"}
 
 IMPURE = {"os", "time", "subprocess", "datetime", "random", "socket", "pathlib", "shutil", "tempfile"}
 

@@ -18,6 +18,8 @@ WORDS = re.compile(r"[a-z] [a-z]|^ [a-z]{3}|[a-z]{3} $")
 READERS_OF_OTHERS = ("tools", "lab")
 
 NO_MESSAGES = {
+    ("alert/boot_loop.py", "Operation reboot "): "Pacemaker's",
+    ("alert/boot_loop.py", " for "): "Pacemaker's",
     ("alert/pacemaker_alert.py", "Operation on "): "Pacemaker's",
     ("features/apply/corosync_items.py", "link "): "the name of a section",
     ("features/apply/host_files.py", " name "): "a key in a script's output",

@@ -25,5 +25,5 @@ def gather_points(host: Host, here: str, nodes: Collection[str]) -> tuple[Protec
         "sets it from the time servers (chronyd on other systems)",
         place="on the host whose clock is wrong",
     )
-    said = f"{'; '.join(differences)}: backups and logs get wrong dates, and old backups and disks stay longer"
-    return (ProtectionPoint(name="clocks", level=REDUCED, said=said, remedy=remedy),)
+    summary = f"{'; '.join(differences)}: backups and logs get wrong dates, and old backups and disks stay longer"
+    return (ProtectionPoint(name="clocks", level=REDUCED, said=summary, remedy=remedy),)

@@ -16,7 +16,6 @@ from kvmha.record import Record
 from kvmha.tools.domain import DomainXmlError, find_attribute, parse_tree
 from kvmha.tools.network import bridges, guest_networks, rtnetlink
 from kvmha.tools.network.guest_networks import LINKS, OVS, SWITCH_KINDS, find_link
-from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -63,7 +62,9 @@ def parse_ports(status_xml: str) -> list[GuestPort]:
     except DomainXmlError:
         return []
     uuid = domain.findtext("uuid", "")
-    is_running = "<domstatus state='running'" in status_xml and not qemu_process.parse_operation(status_xml)
+    head = status_xml.partition("<domain ")[0]
+    # An asynchronous job, such as a migration, may set a port down.
+    is_running = "<domstatus state='running'" in head and ("<job " not in head or "async='none'" in head)
     ports = (_parse_port(card, uuid, is_running=is_running) for card in domain.iterfind("devices/interface"))
     return [port for port in ports if port.bridge]
 

@@ -26,7 +26,7 @@ TIMEOUT_S = 5.0
 TOLERANCE_S = 10.0
 
 SEEN_WITHIN_S = 30.0
-"""Two turns of kvmha-watch.timer: by so much a difference may be larger than it was found."""
+"""Two turns of the watch: by so much a difference may be larger than it was found."""
 
 JUMP_S = 2.0
 

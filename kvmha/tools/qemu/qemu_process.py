@@ -79,6 +79,9 @@ NOT_QEMU = frozenset(
 )
 """Programs, without the digits of their version, that may be given a guest's arguments and are not its QEMU."""
 
+EMULATORS = ("qemu-system", "qemu-kvm", "kvm")
+"""How the distributions' names of QEMU begin."""
+
 WAITS = ("futex", "pipe", "fifo", "partner", "unix_", "sk_wait", "wait_woken", "request_wait", "lock_inode")
 """Parts of the names of kernel functions in which a thread waits for one thing. A main loop at rest waits in poll."""
 
@@ -381,12 +384,47 @@ def guest_of_process(host: Host, pid: int) -> GuestIdentity | None:
 
 
 def _identify(host: Host, pid: int) -> GuestIdentity | None:
+    """Return the guest that a process's arguments name."""
     arguments = host.cmdline(pid)
-    if arguments != UNREADABLE:
-        return parse_cmdline(arguments)
-    from kvmha.tools.qemu import stuck_process
+    return _identify_stuck(host, pid) if arguments == UNREADABLE else parse_cmdline(arguments)
 
-    return stuck_process.identify(host, pid)
+
+def _identify_stuck(host: Host, pid: int) -> GuestIdentity | None:
+    """Do the same by a process's program, its descriptors and libvirt's files, which need no lock on its memory.
+
+    Raises CommandTimeout for a QEMU that nothing names.
+    """
+    name = find_by_pid_file(host, pid)
+    program = host.exe(pid).rpartition("/")[2]
+    if not name and program and not program.startswith(EMULATORS):
+        # Also if libvirt has noted its id: that may have been used again.
+        return None
+    for file in host.list_names(STATUS_FOLDER):
+        guest = GuestIdentity(name=file.removesuffix(".xml"))
+        status = parse_status(read_status_xml(host, guest)) if file.endswith(".xml") else None
+        if status is not None and status.pid == pid and name in ("", guest.name):
+            _tell_monitor(host, guest.name)
+            return read_noted_identity(host, guest.name)
+    if name:
+        return GuestIdentity(name=name)
+    process = host.process(pid)
+    if process is None or process.is_kernel:
+        return None
+    raise _make_doubt(pid)
+
+
+def _make_doubt(pid: int) -> CommandTimeout:
+    """Return the error about a QEMU that may be any guest's."""
+    return CommandTimeout((f"process {pid}",), "may be the guest's QEMU: it is stuck, and its arguments cannot be read")
+
+
+def _tell_monitor(host: Host, name: str) -> None:
+    path = f"{STUCK_MARKS}/{name}"
+    if not host.exists(path):
+        try:
+            host.write(path, "")
+        except OSError:
+            pass
 
 
 def may_be_qemu(exe: str) -> bool:
@@ -403,9 +441,7 @@ def is_process_of_guest(host: Host, pid: int, guest: GuestIdentity) -> bool:
     """Tell whether a process is this guest's QEMU now, or may be. Raises CommandTimeout if nothing tells."""
     process_guest = guest_of_process(host, pid) if pid else None
     if process_guest is not None and not process_guest.uuid and not guest.name:
-        from kvmha.tools.qemu import stuck_process
-
-        raise stuck_process.make_doubt(pid)
+        raise _make_doubt(pid)
     return process_guest is not None and is_same_guest(guest, process_guest)
 
 

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.actions.backup_store import catalog, differences
+from kvmha.cluster.state import steady_clock
 from kvmha.errors import UserError
 from kvmha.features.backup import manual_removal, removal
 from kvmha.policy.backup_plan import BackupSettings
@@ -20,6 +21,11 @@ B = "bbbbbbbb-0000-4000-8000-000000000002"
 SETTINGS = BackupSettings(repository="/srv/guests", password_file="/key", keep={"daily": 1}, keep_within_s=0)
 
 HOST = SimpleNamespace(wall_clock=time.time)
+
+
+@pytest.fixture(autouse=True)
+def right_clocks(monkeypatch):
+    monkeypatch.setattr(steady_clock, "read_earliest", lambda host, _kept_s: host.wall_clock())
 
 
 class Repository:

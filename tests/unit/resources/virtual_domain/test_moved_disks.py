@@ -319,5 +319,6 @@ def test_a_healthy_monitor_looks_for_one_file_more_and_starts_nothing(host, star
         return files["read_bytes"], files["exists"]
 
     ran = len(host.ran)
-    assert files_of(given) == (files_of({"domain": "web1"})[0], [f"/run/kvmha/{RESUMED_FILE}/web1", *looked_for])
+    marks = [f"/run/kvmha/{RESUMED_FILE}/web1", "/run/kvmha/stuck-qemu/web1"]
+    assert files_of(given) == (files_of({"domain": "web1"})[0], [*marks, *looked_for])
     assert len(host.ran) == ran
