@@ -25,6 +25,8 @@ ON_THE_PAIR = (
     959919200,
 )
 
+ON_ILL_HOSTS = ()
+
 ON_TWO_SITES = (
     22684711,
     183611701,

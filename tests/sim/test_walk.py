@@ -7,6 +7,7 @@ import signal
 import pytest
 
 from tests.sim import driver, found_seeds
+from tests.sim.ill_walk import AILMENTS, IllWalk
 from tests.sim.plugin import judge
 from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
@@ -41,6 +42,7 @@ def pytest_generate_tests(metafunc):
     if "seed" in metafunc.fixturenames:
         chosen = metafunc.config.getoption("--seed")
         seeds = {test_walk: SEEDS, test_walk_on_the_pair: PAIR_SEEDS, test_one_move_on_the_pair: FIRST_MOVES}
+        seeds[test_walk_on_ill_hosts] = (1, 3, 4, *found_seeds.ON_ILL_HOSTS)
         fixed = seeds.get(metafunc.function, SITE_SEEDS)
         metafunc.parametrize("seed", fixed if chosen is None else [chosen])
 
@@ -61,6 +63,17 @@ def test_one_move_on_the_pair(seed):
 def test_one_event(kind, event):
     try_walk(kind(1, 1, [event]))
     assert driver.tried[event] == 1
+
+
+def test_walk_on_ill_hosts(seed):
+    try_walk(IllWalk(seed))
+
+
+@pytest.mark.parametrize("number", range(len(AILMENTS)), ids=[each.__name__ for each in AILMENTS])
+def test_each_ailment_beside_another(number):
+    ailments = (AILMENTS[number], AILMENTS[number - 1])
+    try_walk(IllWalk(number, 1, ailments))
+    assert [driver.tried[each.__name__] for each in ailments] == [1, 1]
 
 
 def test_walk_on_two_sites(seed):

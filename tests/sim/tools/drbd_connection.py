@@ -162,13 +162,13 @@ def _agree_on_size(one, other):
 
 def negotiate(replica):
     """Compare the data of a replica that has got a disk while it is connected."""
-    verdict = _judge(replica, replica.peer) if replica.peer.lower else 0
+    verdict = _judge(replica, replica.peer, negotiating=replica) if replica.peer.lower else 0
     if isinstance(verdict, str):
         raise NotPlayed(f"a disk is attached to a connected replica: {verdict}")
     _join(replica, replica.peer, verdict)
 
 
-def _judge(one, other):
+def _judge(one, other, negotiating=None):
     """Return whose data count, as ``compare`` does, or why the two stay apart."""
     verdict = compare(one.metadata, other.metadata, primaries=(one.role == PRIMARY, other.role == PRIMARY))
     if verdict == UNRELATED:
@@ -182,7 +182,8 @@ def _judge(one, other):
     source, target = (one, other) if verdict > 0 else (other, one)
     if verdict and source.disk == INCONSISTENT:
         return "the newer data are inconsistent"
-    if verdict and target.role == PRIMARY and target.disk >= CONSISTENT:
+    # A disk that is being attached is Negotiating, which is less than Consistent.
+    if verdict and target.role == PRIMARY and target.disk >= CONSISTENT and target is not negotiating:
         return "the primary has the older data"
     return verdict
 
