@@ -72,9 +72,13 @@ def test_a_folder_gets_the_disk_and_the_definition_without_a_cluster(workplace, 
 def test_a_restore_that_ends_early_leaves_no_folder(workplace, restore, monkeypatch):
     workplace.back_up()
     folder = workplace.folder / "web1-old"
+    read = restic.Restic.restore
     for error, expected in ((restic.ResticError("no route to host"), 1), (KeyboardInterrupt(), 130)):
 
-        def fail(*_args, error=error, **_options):
+        def fail(*args, error=error, **options):
+            # The definition is read before the folder is made: it tells whether the disks are encrypted.
+            if options.get("without") == ["/vda"]:
+                return read(*args, **options)
             assert os.listdir(folder) == ["vda.img.unfinished"]
             raise error
 
