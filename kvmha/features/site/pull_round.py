@@ -228,7 +228,10 @@ class PullRound:
         pull.log(new, f"its site replica was that of {old}")
 
     def _list_guests(self, state: SiteState) -> list[str]:
-        """Return first the replicas, the oldest first: a first pull may take days."""
+        """Return first the replicas, the oldest first: a first pull may take days.
+
+        Those whose last pull has failed come last: they may hang again.
+        """
         wanted = self._standby.settings.guests
         new = wanted or [guest for guest in self._puller.guests if not self._is_removed(guest)]
         new = [guest for guest in new if not self._has_moved(state, guest)]
@@ -236,7 +239,9 @@ class PullRound:
         others = sorted(set(new) - state.replicas.keys())
         room = max(site_pull.MOST_REPLICAS - len(replicas), 0)
         # One more is refused by name.
-        return [*(replica.guest for replica in replicas), *others[: room + 1]]
+        guests = [*(replica.guest for replica in replicas), *others[: room + 1]]
+        failed = {replica.guest for replica in replicas if replica.failure}
+        return sorted(guests, key=lambda guest: guest in failed)
 
     def _has_moved(self, state: SiteState, guest: str) -> bool:
         """Tell whether a guest stays at this site for good, and its old home has not backed it up since."""

@@ -46,9 +46,37 @@ LOCK_RETRY_S = 4.0
 LOCK_RENEWAL_S = 300.0
 """When restic first renews its lock. A run that has come so far is left to its own patience."""
 
+FLOW_S = 1800.0
+FLOW_BYTES = 512 << 10
+"""A copy that reads less in so many seconds stands still: that is 2 kbit/s, and more than restic's locks need."""
+
 
 def watch_nothing() -> None:
     """Be the ``watch`` of a run that nothing ends early."""
+
+
+class _Flow:
+    """What one restic reads from files, pipes and sockets. Its own count of packs may stand for long on a slow line."""
+
+    def __init__(self, host: Host, pid: int) -> None:
+        self._host = host
+        self._pid = pid
+        self._count = 0
+        self._counted_at = host.now()
+
+    def check(self) -> None:
+        """Raise CommandTimeout if it stands still."""
+        if self._host.now() - self._counted_at < FLOW_S:
+            return
+        self._counted_at = self._host.now()
+        try:
+            # The first line is rchar (proc(5)).
+            count = int(self._host.read(f"/proc/{self._pid}/io").split()[1])
+        except OSError:
+            return
+        if count - self._count < FLOW_BYTES:
+            raise CommandTimeout((PROGRAM,), f"has made no progress for {FLOW_S / 60:g} minutes")
+        self._count = count
 
 
 class ResticRunner:
@@ -152,13 +180,15 @@ class ResticRunner:
         source: ResticRunner | None = None,
         with_errors: bool = False,
         given: str = "",
+        must_flow: bool = False,
         timeout: float,
         watch: Callable[[], object] = watch_nothing,
         on_warnings: Callable[[str], object] | None = None,
     ) -> Iterator[bytes]:
         """Yield what restic prints. Raises ResticError once it has failed, and whatever ``watch`` raises.
 
-        ``on_warnings`` gets the standard error of a run that has ended with 0.
+        ``on_warnings`` gets the standard error of a run that has ended with 0. One that ``must_flow`` is ended if it
+        stands still.
         """
         environment = dict(self._environment)
         if source is not None:
@@ -174,11 +204,14 @@ class ResticRunner:
             log = "" if with_errors else errors.name
             pid, fd = self._host.start_streaming(*argv, env=self._with_keepalive(environment), given=given, log=log)
             code = None
+            flow = _Flow(self._host, pid)
             try:
                 poll = select.poll()
                 poll.register(fd, select.POLLIN)
                 while True:
                     watch()
+                    if must_flow:
+                        flow.check()
                     if self._host.now() > deadline:
                         last = f" ({_last_line(errors.name)[-160:]})"
                         raise CommandTimeout((PROGRAM,), f"did not end within {timeout:g} s{last}")

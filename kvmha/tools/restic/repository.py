@@ -225,7 +225,8 @@ class Restic(ResticRunner):
         prefix = ("setpriv", "--pdeathsig", "KILL")
 
         def run() -> None:
-            for line in self._lines(*words, source=source, prefix=prefix, timeout=DATA_LIMIT, watch=watch):
+            lines = self._lines(*words, source=source, prefix=prefix, must_flow=True, timeout=DATA_LIMIT, watch=watch)
+            for line in lines:
                 if match := COPIED.search(line):
                     on_progress(f"{match[1]} %")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 
 import pytest
 
@@ -113,3 +114,26 @@ def test_a_backup_may_be_slow_but_not_stand_still(mocker, step, outcome):
     mocker.patch.object(restic.Restic, "_lines", print_lines)
     with outcome:
         assert restic.Restic(host, "/backup", "/password").back_up("/", host="web1", at=0, tags=()).id == "e86c4ca5"
+
+
+@pytest.mark.parametrize(("rate", "outcome"), [(1000, contextlib.nullcontext()), (10, pytest.raises(CommandTimeout))])
+def test_a_copy_may_be_slow_but_not_stand_still(mocker, rate, outcome):
+    host = FakeHost()
+    output, end = os.pipe()
+    mocker.patch.object(host, "start_streaming", return_value=(7, output))
+    mocker.patch.object(host, "wait", return_value=0)
+    ended = mocker.patch.object(host, "end")
+
+    def print_for_five_hours():
+        host.sleep(600)
+        host.files["/proc/7/io"] = b"rchar: %d\nwchar: 0\n" % ((1 << 30) + rate * host.now())
+        if host.now() < until:
+            os.write(end, b"[0:10] 0.00%  0 / 9 packs copied\n")
+        else:
+            printing.close()
+
+    until = host.now() + 5 * 3600
+    own = restic.Restic(host, "/backup", "/password")
+    with open(end, "wb") as printing, outcome:
+        own.copy_snapshot(restic.Restic(host, "/other", "/password"), "e86c4ca5", watch=print_for_five_hours)
+    assert ended.called == (rate == 10)
