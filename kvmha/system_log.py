@@ -44,6 +44,8 @@ PREFIX = "KVMHA_"
 
 JOURNAL_SOCKET = "/run/systemd/journal/socket"
 
+SYSLOG_SOCKET = "/dev/log"
+
 # Priorities, as in syslog(3).
 WARNING = 4
 INFO = 6
@@ -63,10 +65,7 @@ def write(
     """Write a line with fields, by their names in FIELDS; an empty one is left out."""
     entry = format_entry(identifier, text, priority=priority, fields=fields or {})
     if not _send(entry):
-        import syslog
-
-        syslog.openlog(identifier, syslog.LOG_PID, syslog.LOG_DAEMON)
-        syslog.syslog(priority, text)
+        _send_to_syslog(f"<{DAEMON * 8 + priority}>{identifier}[{posix.getpid()}]: {text}")
 
 
 def format_entry(identifier: str, text: str, *, priority: int, fields: Mapping[str, str | Sequence[str]]) -> bytes:
@@ -106,10 +105,28 @@ def _send(entry: bytes) -> bool:
         sender.settimeout(TIMEOUT_S)
         sender.sendto(entry, JOURNAL_SOCKET)
     except _socket.timeout:
-        # Its daemon hangs, as on a dead disk. It reads syslog's socket as well, on which syslog(3) would wait for ever.
+        # Its daemon hangs, as on a dead disk. It reads syslog's socket as well, so that is not tried.
         return True
     except OSError:
         return False
     finally:
         sender.close()
     return True
+
+
+def _send_to_syslog(line: str) -> None:
+    """Send a line as syslog(3) does, which would wait for ever for a daemon that hangs. The daemon adds the time."""
+    import _socket
+
+    content = line.encode("utf-8", "replace")[:MAX_VALUE_BYTES]
+    for kind, end in ((_socket.SOCK_DGRAM, b""), (_socket.SOCK_STREAM, b"\0")):
+        sender = _socket.socket(_socket.AF_UNIX, kind | _socket.SOCK_CLOEXEC)
+        try:
+            sender.settimeout(TIMEOUT_S)
+            sender.connect(SYSLOG_SOCKET)
+            sender.sendall(content + end)
+            return
+        except OSError:
+            continue
+        finally:
+            sender.close()

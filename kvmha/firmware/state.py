@@ -122,16 +122,20 @@ class GuestFirmware:
         """
         with self._locked() as lock:
             record = self._query_record()
-            own = self._read_own()
+            # A stop waits for this, and nothing has read these files for long.
+            own, base, (generation, files) = self._host.call_with_timeout(
+                lambda: (self._read_own(), self._copies.read_base(), self._copies.newest()),
+                what="its disk",
+                timeout=self._left() / 2,
+            )
             last = record.generation if record is not None else 0
-            if not is_trusted and self._copies.read_base() < last:
+            if not is_trusted and base < last:
                 problem = f"was not started by the cluster, so its {self.what} may be empty"
                 raise FirmwareError(
                     self._resource, with_remedy(problem, "run " + advise("kvmha guest restart GUEST", blanks=["GUEST"]))
                 )
             for name in self._paths.keys() - own.keys():
                 raise FirmwareError(self._resource, f"no such file: {self._paths[name]}")
-            generation, files = self._copies.newest()
             is_new = files != own or generation < last
             if is_new:
                 generation = firmware_copies.next_generation(self._host.wall_clock(), generation, last)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import concurrent.futures
 import contextlib
 import importlib.machinery
 import importlib.util
+import os
 import socket
 
 import pytest
@@ -97,23 +99,50 @@ def test_every_field_that_is_written_has_its_line_in_the_table(journal):
     assert written <= set(system_log.FIELDS)
 
 
-def test_without_a_journal_syslog_has_the_line(tmp_path, monkeypatch, mocker):
+@pytest.fixture
+def syslog_path(tmp_path, monkeypatch):
+    """Return the path for syslog's socket on a machine without a journal."""
     monkeypatch.setattr(system_log, "JOURNAL_SOCKET", str(tmp_path / "none"))
-    logged = mocker.patch("syslog.syslog")
-    system_log.write("kvmha", "text", priority=system_log.WARNING)
-    logged.assert_called_once_with(4, "text")
+    monkeypatch.setattr(system_log, "SYSLOG_SOCKET", str(tmp_path / "log"))
+    return system_log.SYSLOG_SOCKET
+
+
+def fill_queue(path):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+        sender.setblocking(False)
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                sender.sendto(b"A\nAAAAAAAA", path)
+
+
+def test_without_a_journal_syslog_has_the_line_unless_it_hangs(syslog_path, monkeypatch):
+    monkeypatch.setattr(system_log, "TIMEOUT_S", 0.1)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as daemon, concurrent.futures.ThreadPoolExecutor() as pool:
+        daemon.bind(syslog_path)
+        daemon.settimeout(10)
+        system_log.write("kvmha", "text", priority=system_log.WARNING)
+        assert daemon.recv(1000) == b"<28>kvmha[%d]: text" % os.getpid()
+        fill_queue(syslog_path)
+        with daemon:
+            assert pool.submit(system_log.write, "kvmha", "text").exception(timeout=10) is None
+
+
+def test_a_syslog_that_listens_for_streams_has_the_line(syslog_path):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as daemon:
+        daemon.bind(syslog_path)
+        daemon.listen()
+        daemon.settimeout(10)
+        system_log.write("kvmha", "text")
+        with daemon.accept()[0] as line:
+            assert line.recv(1000) == b"<30>kvmha[%d]: text\0" % os.getpid()
 
 
 def test_a_journal_that_hangs_is_given_up_and_syslog_which_has_the_same_reader_is_not_tried(
     journal, monkeypatch, mocker
 ):
     monkeypatch.setattr(system_log, "TIMEOUT_S", 0.1)
-    logged = mocker.patch("syslog.syslog")
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
-        sender.setblocking(False)
-        with contextlib.suppress(BlockingIOError):
-            while True:
-                sender.sendto(b"A\nAAAAAAAA", system_log.JOURNAL_SOCKET)
+    logged = mocker.patch.object(system_log, "_send_to_syslog")
+    fill_queue(system_log.JOURNAL_SOCKET)
     system_log.write("kvmha", "text")
     assert not logged.called
 

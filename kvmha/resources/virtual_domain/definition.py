@@ -7,7 +7,7 @@ a 6 Pacemaker would keep the guest from both.
 
 from __future__ import annotations
 
-from kvmha.host import CommandTimeout
+from kvmha.host import NOTE_LIMIT_S, CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest import GuestIdentity
@@ -122,13 +122,14 @@ def read_known_guest(agent: VirtualDomain) -> GuestIdentity | None:
 
 def record_known_guest(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Record which guest the file ``config`` defines, if that is new; a failure is only logged."""
-    if not agent.param("config") or read_known_guest(agent) == guest:
+    if not agent.param("config"):
         return
     path = f"{KNOWN_FOLDER}/{agent.env.instance}"
     text = f"source={agent.source}\nname={guest.name}\nuuid={guest.uuid}\n"
     try:
-        agent.host.write_note(path, text)
-    except OSError as error:
+        if agent.host.call_with_timeout(lambda: read_known_guest(agent), what=path, timeout=NOTE_LIMIT_S) != guest:
+            agent.host.write_note(path, text)
+    except (OSError, CommandTimeout) as error:
         agent.report.log(f"{guest.label}: cannot record its name and UUID: {error}", warning=True)
 
 

@@ -9,9 +9,10 @@ import pytest
 
 from kvmha.firmware import copies, paths, state
 from kvmha.firmware.state import FirmwareError, GuestFirmware
+from kvmha.host import CommandTimeout
 from kvmha.policy import firmware_copies
 from kvmha.tools.libvirt.node_files import Folder
-from tests.fakes import FakeHost
+from tests.fakes import HANGS, FakeHost
 
 UUID = "8f1c1e2c-52a4-4d0e-9a56-0d2f5b2b7a10"
 XML = (
@@ -244,6 +245,15 @@ def test_a_state_that_lacks_a_file_does_not_replace_the_whole_copy(cluster):
     with pytest.raises(FirmwareError, match="no such file"):
         cluster.firmware("n1").copy_own(is_trusted=True)
     assert cluster.start("n2") == ("first", False)
+
+
+@pytest.mark.parametrize("folder", [paths.NVRAM_FOLDER, copies.FOLDER])
+def test_the_copy_of_a_stop_gives_up_on_a_disk_that_hangs(cluster, folder):
+    cluster.run("n1", "first")
+    files = cluster.hosts["n1"].files
+    files.update({path: HANGS for path in files if path.startswith(folder)})
+    with pytest.raises(CommandTimeout, match="its disk did not answer"):
+        cluster.firmware("n1").copy_own(is_trusted=True)
 
 
 def test_no_state_is_put_in_place_while_another_process_copies_it(cluster, monkeypatch):

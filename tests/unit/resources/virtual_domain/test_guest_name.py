@@ -432,3 +432,9 @@ def test_a_process_that_is_known_by_its_uuid_alone_has_its_name_from_there(host)
     assert qemu_process.complete_identity(host, GuestIdentity(uuid=UUID)) == GuestIdentity(name="a,b", uuid=UUID)
     assert qemu_process.complete_identity(host, GuestIdentity(uuid=OTHER)) == GuestIdentity(uuid=OTHER)
     assert qemu_process.find_processes(host, GuestIdentity()) == []
+
+
+def test_a_probe_does_not_wait_for_the_record_on_a_disk_that_hangs(host, libvirt):
+    host.files.update({CONFIG: definition().encode(), KNOWN: HANGS})
+    libvirt.run_guest()
+    assert call(host, "monitor", {"config": CONFIG}) == codes.SUCCESS
