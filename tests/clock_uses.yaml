@@ -12,6 +12,7 @@ deletion:
   kvmha/features/backup/backup_job.py: 1
   kvmha/features/backup/machine_backup.py: 3
   kvmha/features/backup/peer_backup.py: 1
+  kvmha/features/backup/removal.py: 1
   kvmha/features/site/pull.py: 3
   kvmha/features/snapshots/snapshot_timer.py: 3
 
@@ -61,6 +62,7 @@ interval:
   kvmha/resources/drbd/cluster_nodes.py: 1
   kvmha/resources/drbd/lost_peer.py: 1
   kvmha/resources/drbd/notify.py: 1
+  kvmha/resources/drbd/peer_data_store.py: 1
   kvmha/resources/drbd/promotion_score.py: 1
   kvmha/resources/drbd/replica_state.py: 1
   kvmha/resources/virtual_domain/agent_silence.py: 1

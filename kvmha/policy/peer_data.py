@@ -71,6 +71,9 @@ SURE_AFTER_S = 10.0
 """Seconds for which a peer that was promoted must be seen alive without its connection, before it counts as one that
 went on. DRBD may notice the death of a node some seconds before the cluster does."""
 
+JUMP_S = 1.0
+"""A smaller jump of the clock is not noticed."""
+
 
 class NodeView(Record):
     """What the cluster says of a node."""
@@ -105,6 +108,12 @@ class PeerKnowledge(Record):
     """When the cluster was first seen without it after that, 0 if it never was."""
     is_fenced: bool = False
     """The handler has found it off, or has excluded it from promotion, since it was last connected."""
+    jumped_s: float = 0.0
+    """By so much this node's clock has jumped since ``lost``; negative if it went back."""
+
+    def count_away_s(self, now: float) -> float:
+        """Return for how long it has been away; 0 while it is connected."""
+        return now - self.jumped_s - self.lost if self.lost else 0.0
 
 
 class PeerDataAccount(Record):
@@ -288,8 +297,8 @@ def _standing_when_away(
         # It may have come up again by now, or be what it was: the end of its fencing tells.
         return EQUAL
     went_on = before.role == PRIMARY or node.is_promoted
-    # A clock that was set back since tells no time, and so nothing that would speak for the peer.
-    is_sure = bool(before.lost) and not 0 <= now - before.lost < SURE_AFTER_S
+    # A clock that was set back unnoticed tells no time, and so nothing that would speak for the peer.
+    is_sure = not -JUMP_S < before.count_away_s(now) < SURE_AFTER_S
     return AHEAD if went_on and is_sure else EQUAL
 
 

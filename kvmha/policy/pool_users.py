@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.policy.pools import DELETING, is_expired
+from kvmha.policy.pools import DELETING, KEPT_S, is_expired
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 
@@ -47,6 +47,7 @@ class NodeUsers(Record):
     errors: tuple[str, ...] = ()
     doubted_s: float = 0.0
     """By so much its clock may be ahead, or have been behind: it has jumped within the seven days."""
+    uptime_s: float = 0.0
 
 
 class DiskUsers(Record):
@@ -60,6 +61,13 @@ class DiskUsers(Record):
     """Of the nodes' clocks: one that is wrong shortens no disk's seven days."""
     off: Mapping[str, str] = {}
     """The nodes that are certainly off and have not answered, each with what to say of that."""
+    uptime_s: float = 0.0
+    """The longest of the nodes that have answered."""
+
+    @property
+    def has_unseen_clock(self) -> bool:
+        """A node that is off may have dated a disk while it ran alone, and only it knows if its clock was behind."""
+        return bool(self.off) and self.uptime_s < KEPT_S
 
 
 def list_names(disk: PoolDisk) -> tuple[str, ...]:
@@ -96,7 +104,10 @@ def combine(answers: Mapping[str, NodeUsers], silent: Sequence[str], *, now: flo
     }
     latest = max([now, *(answer.at for answer in answers.values())])
     earliest = min([now, *(answer.at - answer.doubted_s for answer in answers.values())])
-    return DiskUsers(users=users, unknown=tuple(dict.fromkeys(unknown)), earliest=earliest, latest=latest)
+    uptime_s = max((answer.uptime_s for answer in answers.values()), default=0.0)
+    return DiskUsers(
+        users=users, unknown=tuple(dict.fromkeys(unknown)), earliest=earliest, latest=latest, uptime_s=uptime_s
+    )
 
 
 def judge_disk(disk: PoolDisk, found: DiskUsers) -> DiskVerdict:
@@ -113,4 +124,6 @@ def judge_disk(disk: PoolDisk, found: DiskUsers) -> DiskVerdict:
     # A date before the disk was made, or in the future, is that of a clock which was wrong.
     if not disk.unused_since or not disk.made_at <= disk.unused_since <= max(found.latest, disk.made_at) + DAY_S:
         return UNUSED
+    if found.has_unseen_clock:
+        return KEPT
     return DELETE if is_expired(disk, found.earliest) else KEPT

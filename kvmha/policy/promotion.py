@@ -28,6 +28,7 @@ from kvmha.policy.peer_data import (
     CLIENT,
     EQUAL,
     HARMLESS,
+    JUMP_S,
     LEFT,
     PARTED,
     SURE_AFTER_S,
@@ -192,8 +193,8 @@ def _could_take_over(
     if node is None or not node.is_online or node.is_unclean or not node.has_score:
         return False
     # DRBD may notice the death of a node before the cluster does.
-    lost = knowledge.lost if knowledge is not None else 0.0
-    return peer.agrees or (bool(lost) and not 0 <= now - lost < SURE_AFTER_S)
+    away_s = knowledge.count_away_s(now) if knowledge is not None else 0.0
+    return peer.agrees or not -JUMP_S < away_s < SURE_AFTER_S
 
 
 def _why_impossible(replica: Replica, *, is_accepted: bool) -> str | None:

@@ -6,7 +6,7 @@ Invariant: the newest backup of a UUID is never outdated. Functions take backups
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from kvmha.policy.backup_plan import BackupSettings
@@ -67,20 +67,30 @@ class Backup(Record):
 
 
 def choose_outdated(
-    backups: Sequence[Backup], settings: BackupSettings, *, now: float, local_time: Callable[[float], Any]
+    backups: Sequence[Backup],
+    settings: BackupSettings,
+    *,
+    now: float,
+    local_time: Callable[[float], Any],
+    extended: Collection[str] = (),
 ) -> tuple[Backup, ...]:
-    """Return the backups that are not to be kept. ``local_time`` is a function like time.localtime."""
+    """Return the backups that are not to be kept. ``local_time`` is a function like time.localtime.
+
+    Of the ``extended`` kinds of period one more is kept.
+    """
     keep = settings.keep_of_guest(backups[0].guest) if backups else {}
     if not any(keep.values()):
         return ()
     if len(lines := split_by_guest(backups)) > 1:
-        old = {each.id for line in lines for each in choose_outdated(line, settings, now=now, local_time=local_time)}
+        chosen = (choose_outdated(line, settings, now=now, local_time=local_time, extended=extended) for line in lines)
+        old = {each.id for outdated in chosen for each in outdated}
         return tuple(backup for backup in backups if backup.id in old)
     # The dates that another site gives its backups do not decide which of them stay here.
     dated = [each.replace(at=each.pulled_at, is_by_hand=False) if each.pulled_at else each for each in backups]
     # Where the dates go back, either clock may have been the wrong one.
     datings = (dated, _raise_early_dates(dated, now))
-    kept = {name for dating in datings for name in _choose_kept(dating, settings, now, local_time)}
+    keep = {period: count + (period in extended) for period, count in keep.items() if count}
+    kept = {name for dating in datings for name in _choose_kept(dating, settings, keep, now, local_time)}
     return tuple(backup for backup in backups[:-1] if backup.id not in kept)
 
 
@@ -97,7 +107,11 @@ def _raise_early_dates(backups: Sequence[Backup], now: float) -> list[Backup]:
 
 
 def _choose_kept(
-    backups: Sequence[Backup], settings: BackupSettings, now: float, local_time: Callable[[float], Any]
+    backups: Sequence[Backup],
+    settings: BackupSettings,
+    keep: Mapping[str, int],
+    now: float,
+    local_time: Callable[[float], Any],
 ) -> set[str]:
     by_hand = [backup for backup in reversed(backups) if backup.is_by_hand][: settings.keep_by_hand]
     since = min(now, backups[-1].at) - settings.keep_within_s
@@ -106,7 +120,7 @@ def _choose_kept(
     # A night is one day, also if its backups run past midnight.
     start_min, end_min = parse_window(settings.window) or (0, 0)
     day_start_s = start_min * 60 if 0 < end_min < start_min else 0
-    for period, count in settings.keep_of_guest(backups[0].guest).items():
+    for period, count in keep.items():
         last: dict[object, str] = {}
         for backup in (backup for backup in reversed(backups) if backup not in by_hand):
             at = backup.at - day_start_s

@@ -8,13 +8,11 @@ import pytest
 
 from kvmha.policy.pools import KEPT_S
 from kvmha.policy.units import MIB
-from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks
 from tests.sim import clusters, invariants
 from tests.sim.driver import check_end
 from tests.sim.guests import DROP, END, STOP
 from tests.sim.moments import held
-from tests.sim.pair import edit_cib, empty_pair, pair, replica, snapshots
+from tests.sim.pair import empty_pair, pair, replica, snapshots
 from tests.sim.tools import images, timers
 from tests.sim.tools.drbd_replica import UP_TO_DATE
 from tests.sim.tools.lvm import CHUNK, Lvm, ThinVolume
@@ -29,12 +27,6 @@ def run(world, *lines, node="n1"):
     for line in lines:
         world.kvmha(node, line, rc=0)
         world.settle()
-
-
-def age_unused_disks(root):
-    for disk in pool_disks.read(cib.read_records(root)).values():
-        if disk.unused_since:
-            pool_disks.write(root, disk.replace(unused_since=disk.unused_since - KEPT_S, made_at=1))
 
 
 def list_failures(world):
@@ -65,7 +57,7 @@ def test_one_host_is_enough_for_a_week():
         "backup restore web1 --new web2",
     )
     run(world, "disk grow web1 vda 12M", "disk move web1 vdb fast", "snapshot create web1")
-    edit_cib(world, age_unused_disks)
+    world.skip_time(KEPT_S + 60)
     run(world, "pool prune")
     assert "web1-vdb" not in list_volumes(world, "n1")
     for words in ("n2 has no replica of db1-vda", "too small a replica of web1-vda", "still has the deleted web1-vdb"):
@@ -143,7 +135,7 @@ def test_a_deleted_disk_stays_on_the_returning_host_if_that_has_a_guest_with_it(
     world = without_n2()
     world.guests.allow("web1", DROP)
     run(world, "disk remove web1 vdb")
-    edit_cib(world, age_unused_disks)
+    world.skip_time(KEPT_S + 60)
     run(world, "pool prune", "pool prune")
     path = "/etc/libvirt/qemu/own.xml"
     source = read_disks(world)["web1-vdb"].source

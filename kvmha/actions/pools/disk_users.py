@@ -63,6 +63,7 @@ def find_users(host: Host, document: Document) -> NodeUsers:
     return NodeUsers(
         at=now,
         doubted_s=round(now - earliest),
+        uptime_s=round(host.now()),
         users={name: tuple(sorted(users)) for name, users in search.users.items()},
         read=tuple(sorted(search.read)),
         absent=dict(search.absent),

@@ -165,7 +165,9 @@ class Prune:
         self.kept.append(KeptDisk(name=disk.name, until=until))
         why = f"left by an interrupted {disk.work} for {disk.guest}" if disk.work else "unused"
         how_long = f"until {dates.format_local(until, dates.MINUTE)}"
-        if until <= found.latest:
+        if until <= found.latest and found.has_unseen_clock:
+            how_long = f"until {', '.join(found.off)} is back, or this host has run for 7 days"
+        elif until <= found.latest:
             how_long = "for now: a host's clock differs, or has jumped in the last 7 days"
         self._pools.report(f"{disk.name}: {why}, kept {how_long}")
 

@@ -20,7 +20,7 @@ from kvmha.policy.backup_records import is_past
 from kvmha.policy.renamed_backups import split_by_guest
 from kvmha.policy.site import describe_pulled
 from kvmha.policy.stored_backups import Backup
-from kvmha.policy.units import DAY_S
+from kvmha.policy.units import DAY_S, HOUR_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
@@ -29,14 +29,19 @@ from kvmha.tools.restic import NotRemovedError, Restic, format_time
 DOUBT_S = 3 * DAY_S
 """After a jump of the clock, new backups replace no old ones for so long at least."""
 
+LONGEST_S = {"hourly": HOUR_S, "daily": DAY_S, "weekly": 7 * DAY_S, "monthly": 31 * DAY_S, "yearly": 366 * DAY_S}
+
 
 def choose_old(host: Host, catalog: Catalog, settings: BackupSettings, guest: str) -> tuple[Backup, ...]:
     """Return the backups of a guest that are not to be kept, and what failed runs have left. Raises ResticError."""
     now = steady_clock.read_earliest(host, max(settings.keep_within_s, DOUBT_S))
     counted = [each for each in catalog.of_guest(guest) if is_past(max(each.at, each.pulled_at), now)]
+    extended = _list_cut_periods(host, settings.keep_of_guest(guest))
     broken: list[Backup] = []
     while True:
-        outdated = stored_backups.choose_outdated(counted, settings, now=now, local_time=time.localtime)
+        outdated = stored_backups.choose_outdated(
+            counted, settings, now=now, local_time=time.localtime, extended=extended
+        )
         pairs = (pair for line in split_by_guest(counted) for pair in zip(line, line[1:]))
         heirs = [new for old, new in pairs if old in outdated and new not in outdated]
         lacking = [heir for heir in heirs if not catalog.has_all_pieces(heir)]
@@ -50,6 +55,13 @@ def choose_old(host: Host, catalog: Catalog, settings: BackupSettings, guest: st
     earlier = catalog.backups[: catalog.backups.index(counted[-1])]
     failed = [each for each in earlier if each.guest == guest and (not is_finished(each) or each in broken)]
     return tuple(each for each in earlier if each in outdated or each in failed)
+
+
+def _list_cut_periods(host: Host, keep: Mapping[str, int]) -> list[str]:
+    """Return the kinds of period of which a jump of the clock may have ended one early, while that is still kept."""
+    earliest = {period: steady_clock.read_earliest(host, count * LONGEST_S[period]) for period, count in keep.items()}
+    now = host.wall_clock()
+    return [period for period, at in earliest.items() if now - at >= min(LONGEST_S[period], DAY_S)]
 
 
 def read_pulled(host: Host, *, has_cluster: bool) -> Mapping[str, Sequence[str]]:

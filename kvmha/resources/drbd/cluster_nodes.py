@@ -71,7 +71,7 @@ def gather_shared_nodes(agent: Agent, replica: Replica, account: PeerDataAccount
     # An answer from before the loss, or from just after it, may show a dead peer as one that has gone on alone.
     away = [account.of(peer.name) for peer in replica.peers if not peer.agrees]
     now = agent.host.wall_clock()
-    lost_for_s = min(abs(now - peer.lost) if peer and peer.lost else 0.0 for peer in away)
+    lost_for_s = min(abs(peer.count_away_s(now)) if peer else 0.0 for peer in away)
     if not all(view and view.word == WENT_ON for view in _list_peer_views(replica, nodes)):
         lost_for_s -= SURE_AFTER_S
     return nodes if lost_for_s >= RECENT_S else _read_nodes(agent, replica, lost_for_s)

@@ -6,7 +6,7 @@ that comes back alone has an old copy; and not in DRBD's metadata, which have no
 
 from __future__ import annotations
 
-from kvmha.policy.peer_data import STANDINGS, UNSEEN, PeerDataAccount, PeerKnowledge
+from kvmha.policy.peer_data import JUMP_S, STANDINGS, UNSEEN, PeerDataAccount, PeerKnowledge
 from kvmha.resources.drbd import lasting_file
 
 TYPE_CHECKING = False
@@ -30,6 +30,11 @@ FENCED = "fenced"
 RESTING = "resting"
 """The line for ``is_resting``."""
 
+CLOCK = "clock"
+"""The line for ``jumped_s``: the name of a lost peer, and the time of this node's boot by the clock of its ``lost``."""
+
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
+
 
 def path(resource: str) -> str:
     """Return the path of a resource's file."""
@@ -38,7 +43,32 @@ def path(resource: str) -> str:
 
 def read(host: Host, resource: str) -> PeerDataAccount:
     """Return what is known; nothing if there is no file. Raises OSError."""
-    return parse(lasting_file.read(host, path(resource)))
+    text = lasting_file.read(host, path(resource))
+    account = parse(text)
+    return _with_jumps(host, account, text) if f"\n{CLOCK} " in text else account
+
+
+def _with_jumps(host: Host, account: PeerDataAccount, text: str) -> PeerDataAccount:
+    """Return an account with the jumps of the clock since its peers were lost. Those of another boot are not known."""
+    lines = (line.split() for line in text.split("\n"))
+    booted = {words[1]: _parse_time(words[2]) for words in lines if words[:1] == [CLOCK] and len(words) == 3}
+    boot_time = _read_boot_time(host)
+    jumps = {name: round(boot_time - at, 1) for name, at in booted.items() if at and abs(boot_time - at) >= JUMP_S}
+    if not jumps or not account.life.startswith(f"{read_boot_id(host)}/"):
+        return account
+    return account.replace(peers=tuple(peer.replace(jumped_s=jumps.get(peer.name, 0.0)) for peer in account.peers))
+
+
+def _read_boot_time(host: Host) -> float:
+    return host.wall_clock() - host.now()
+
+
+def read_boot_id(host: Host) -> str:
+    """Return what each life of this boot begins with."""
+    try:
+        return host.read(BOOT_ID).strip()
+    except OSError:
+        return "unknown"
 
 
 def try_to_read(host: Host, resource: str) -> tuple[PeerDataAccount, str]:
@@ -84,7 +114,9 @@ def parse(text: str) -> PeerDataAccount:
 
 def write(host: Host, resource: str, account: PeerDataAccount) -> None:
     """Write the file, to the disk before this returns unless that is slow or cannot be written. Raises OSError."""
-    lasting_file.write(host, path(resource), render(account))
+    lost = (peer for peer in account.peers if peer.lost)
+    clocks = "".join(f"{CLOCK} {peer.name} {_read_boot_time(host) - peer.jumped_s:.3f}\n" for peer in lost)
+    lasting_file.write(host, path(resource), render(account) + clocks)
 
 
 def wait_for_disk(host: Host, resource: str, seconds: float) -> None:

@@ -55,8 +55,6 @@ SETTINGS = ("drbdconf", "node_map", "stale_data_guard", "adjust_master_score")
 HOLDER = "holder"
 """The name under which that one acts as an agent."""
 
-BOOT_ID = "/proc/sys/kernel/random/boot_id"
-
 
 class ReplicaState(Record):
     """The state of a replica."""
@@ -274,11 +272,7 @@ def _is_nameless(replica: Replica) -> bool:
 
 def make_life(agent: Agent) -> str:
     """Return an identifier for the time from this start of the resource to its stop."""
-    try:
-        boot = agent.host.read(BOOT_ID).strip()
-    except OSError:
-        boot = "unknown"
-    return f"{boot}/{agent.host.now():.3f}"
+    return f"{peer_data_store.read_boot_id(agent.host)}/{agent.host.now():.3f}"
 
 
 def gather_words(agent: Agent, resource: str, values: dict[str, str]) -> dict[str, str]:

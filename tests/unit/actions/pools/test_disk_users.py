@@ -130,6 +130,17 @@ def test_the_seven_days_do_not_end_by_a_jump_of_the_clock():
     assert pool_users.judge_disk(FILE, found) == KEPT
 
 
+@pytest.mark.parametrize(("uptime_s", "verdict"), [(KEPT_S - 60, KEPT), (KEPT_S, DELETE)])
+def test_while_a_host_is_off_a_date_counts_only_if_another_has_run_for_the_seven_days(uptime_s, verdict):
+    host = FakeHost()
+    host.clock = uptime_s
+    host.wall_clock = lambda: NOW
+    disk = DRBD.replace(nodes=("n1", "n2"))
+    found = pool_users.combine({"n1": find_users(host, configuration(disk))}, (), now=NOW)
+    assert pool_users.judge_disk(disk, found) == DELETE
+    assert pool_users.judge_disk(disk, found.replace(off={"n2": "n2 cannot be asked"})) == verdict
+
+
 def test_a_definition_that_is_stored_ends_the_seven_days_of_its_disks_alone():
     other = FILE.replace(name="other", source="/nas/other")
     root = configuration(FILE, other).copy_tree()

@@ -30,3 +30,20 @@ def test_a_backup_after_a_jump_of_the_clock_replaces_none_for_three_days(mocker,
     assert choose_old(host, catalog, settings, "web1") == ()
     host.clock += 3 * DAY_S
     assert choose_old(host, catalog, settings, "web1") == (backups[0],)
+
+
+def test_a_clock_that_stays_ahead_drops_no_monthly_backup_early(mocker):
+    host = FakeHost()
+    host.wall_clock = lambda: NOON + host.now()
+    steady_clock.note(host)
+    host.wall_clock = lambda: NOON + host.now() + 3650 * DAY_S
+    steady_clock.note(host)
+    host.clock += 4 * DAY_S
+    one = Backup(id="", guest="web1", uuid="", at=NOON, is_frozen=True, checkpoint="", disks={})
+    dates = {"november": NOON - 60 * DAY_S, "december": NOON - 30 * DAY_S, "january": NOON, "new": host.wall_clock()}
+    backups = [one.replace(id=name, at=at) for name, at in dates.items()]
+    catalog = mocker.Mock(backups=backups, **{"of_guest.return_value": backups})
+    settings = BackupSettings(repository="", password_file="", keep={"monthly": 2})
+    assert choose_old(host, catalog, settings, "web1") == (backups[0],)
+    host.clock += 62 * DAY_S
+    assert choose_old(host, catalog, settings, "web1") == (backups[0], backups[1])

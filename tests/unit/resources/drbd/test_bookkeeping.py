@@ -8,6 +8,7 @@ import pytest
 
 from kvmha.host import Host
 from kvmha.ocf import state_file
+from kvmha.policy.peer_data import PeerDataAccount, PeerKnowledge
 from kvmha.resources.drbd import lasting_file, peer_data_store, split_brain_mark
 
 RECORD = peer_data_store.path("r0")
@@ -140,3 +141,16 @@ def test_a_stop_waits_until_a_slow_disk_has_the_record(act, host, monkeypatch):
     assert "behind" in host.read(RECORD)
     assert act("stop") == 0
     assert "peer n2 equal" in host.read(RECORD)
+
+
+@pytest.mark.parametrize("jump_s", [300, -300, 10**9, -(10**9)])
+def test_a_jump_of_the_clock_does_not_change_for_how_long_a_peer_is_away(drbd, host, monkeypatch, jump_s):
+    peer = PeerKnowledge(name="n2", standing="equal", lost=round(host.wall_clock(), 3))
+    peer_data_store.write(host, "r0", PeerDataAccount(life="boot-1/1.000", peers=(peer,)))
+    wall_clock = host.wall_clock
+    monkeypatch.setattr(host, "wall_clock", lambda: wall_clock() + jump_s)
+    host.sleep(3)
+    peer_data_store.write(host, "r0", peer_data_store.read(host, "r0"))
+    assert peer_data_store.read(host, "r0").peers[0].count_away_s(host.wall_clock()) == pytest.approx(3, abs=0.1)
+    host.files[peer_data_store.BOOT_ID] = b"boot-2\n"
+    assert peer_data_store.read(host, "r0").peers == (peer,)
