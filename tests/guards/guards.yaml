@@ -24,6 +24,22 @@ stuck-qemu-of-nobody:
   tests:
     - unit/resources/virtual_domain/test_stuck_processes.py::test_a_qemu_that_nothing_names_is_neither_killed_nor_taken_for_absent
 
+stop-reads-firmware-in-time:
+  harm: a stop hangs on the disk of the UEFI variables, and its node is fenced
+  file: firmware/state.py
+  text: 'own, base, (generation, files) = self._host.call_with_timeout('
+  instead: 'own, base, (generation, files) = (lambda call, **_how: call())('
+  tests:
+    - unit/firmware/test_state.py::test_the_copy_of_a_stop_gives_up_on_a_disk_that_hangs
+
+probe-reads-record-in-time:
+  harm: a probe hangs on /var, and its healthy guest is restarted
+  file: resources/virtual_domain/definition.py
+  text: 'agent.host.call_with_timeout(lambda: read_known_guest(agent), what=path, timeout=NOTE_LIMIT_S)'
+  instead: 'read_known_guest(agent)'
+  tests:
+    - unit/resources/virtual_domain/test_guest_name.py::test_a_probe_does_not_wait_for_the_record_on_a_disk_that_hangs
+
 stuck-foreign-process:
   harm: a stuck process of another program is killed for a guest, or fails every stop on its node
   file: tools/qemu/qemu_process.py
@@ -2663,6 +2679,30 @@ clock-jump-prunes-backups:
   tests:
     - unit/features/backup/test_removal.py::test_a_backup_after_a_jump_of_the_clock_replaces_none_for_three_days
 
+clock-ahead-ends-a-month:
+  harm: a clock that stays ahead drops the oldest monthly backup early
+  file: policy/stored_backups.py
+  text: 'count + (period in extended)'
+  instead: 'count'
+  tests:
+    - unit/features/backup/test_removal.py::test_a_clock_that_stays_ahead_drops_no_monthly_backup_early
+
+clock-of-absent-host:
+  harm: a disk is pruned early by the date of a host that is off, whose clock was behind
+  file: policy/pool_users.py
+  text: 'if found.has_unseen_clock:'
+  instead: 'if False:'
+  tests:
+    - unit/actions/pools/test_disk_users.py::test_while_a_host_is_off_a_date_counts_only_if_another_has_run_for_the_seven_days
+
+clock-jump-ages-lost-peer:
+  harm: after a jump of the clock a dead peer counts as one that went on, and its guests do not fail over
+  file: policy/peer_data.py
+  text: 'now - self.jumped_s - self.lost'
+  instead: 'now - self.lost'
+  tests:
+    - unit/resources/drbd/test_bookkeeping.py::test_a_jump_of_the_clock_does_not_change_for_how_long_a_peer_is_away
+
 clock-behind-ages-backup:
   harm: a new backup is removed as old, as its clock was behind
   file: policy/stored_backups.py
@@ -3396,6 +3436,22 @@ watch-reports-twice:
   tests:
     - sim/test_walk.py::test_walk_on_two_sites
     - sim/test_sites_twice.py::test_one_look_of_the_home_makes_both_sites_bad_and_each_alerts_once
+
+stalled-pull-ends:
+  harm: one guest's hanging copy keeps all others from their pulls for a week
+  file: tools/restic/process.py
+  text: 'if count - self._count < FLOW_BYTES:'
+  instead: 'if False:'
+  tests:
+    - unit/tools/test_restic.py::test_a_copy_may_be_slow_but_not_stand_still
+
+failed-pull-goes-last:
+  harm: a pull that hangs again delays all others in each round
+  file: features/site/pull_round.py
+  text: 'sorted(guests, key=lambda guest: guest in failed)'
+  instead: 'guests'
+  tests:
+    - unit/features/site/test_pull_round.py::test_a_guest_whose_pull_has_failed_goes_last
 
 pull-follows-renames:
   harm: a guest that was renamed is no longer pulled
