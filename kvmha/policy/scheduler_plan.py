@@ -43,3 +43,13 @@ class PlannedTransition(Record):
 
     changes: tuple[PlannedChange, ...] = ()
     actions: tuple[PlannedAction, ...] = ()
+
+
+def list_stuck(actions: tuple[PlannedAction, ...]) -> tuple[PlannedAction, ...]:
+    """Return the actions that wait for each other, and those that wait for them. None of them ever begins."""
+    while True:
+        waiting = {action.id for action in actions}
+        left = tuple(action for action in actions if not waiting.isdisjoint(action.after))
+        if len(left) == len(actions):
+            return left
+        actions = left

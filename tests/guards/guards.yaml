@@ -542,6 +542,36 @@ no-migration-on-failed-replica:
   tests:
     - unit/resources/drbd/test_promotion_score.py::test_no_guest_migrates_from_or_to_a_replica_that_has_failed
 
+loop-defers-ill-replica:
+  harm: a healthy guest restarts for a replica on another node
+  file: features/reconcile/transition_loops.py
+  text: 'if loop.is_elsewhere]'
+  instead: 'if False]'
+  tests:
+    - contract/test_transition_loops.py::test_a_node_that_returns_does_not_keep_another_one_from_its_standby
+
+deferral-stops-no-guest:
+  harm: a guest is stopped for the restart of the replica on its only target
+  file: features/reconcile/transition_loops.py
+  text: ' if loop.guest not in stopped'
+  tests:
+    - contract/test_transition_loops.py::test_a_guest_with_no_other_target_is_restarted_and_no_start_is_deferred
+
+loop-in-standby-stops-no-guest:
+  harm: a guest is shut down, and no replica is left on which it could start
+  file: features/reconcile/transition_loops.py
+  text: '_why_no_restart(context, loop))]'
+  instead: '"")]'
+  tests:
+    - contract/test_transition_loops.py::test_a_guest_in_a_standby_is_not_stopped_for_its_only_target
+
+blocked-guest-leaves-failed-replica:
+  harm: a banned guest stays without a disk beside a host with its data
+  file: features/reconcile/failed_migrations.py
+  text: '_find_failed_replica(context, guest) or '
+  tests:
+    - sim/test_transition_loops.py::test_a_banned_guest_that_loses_its_disk_and_the_link_restarts_on_the_host_with_its_data[blocked-by-its-migration]
+
 stalled-resync-gives-way:
   harm: one resync that stands still takes the failover from all guests
   file: features/reconcile/resync_order.py

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import json
-from types import SimpleNamespace
 
 import pytest
 
@@ -15,9 +14,8 @@ from tests.sim.dead_disks import fail_disk, revive_disks
 from tests.sim.described import live
 from tests.sim.guests import END
 from tests.sim.pace import Pace
-from tests.sim.tools import controller, timers
+from tests.sim.tools import timers
 from tests.sim.tools.drbd_replica import DISKLESS, UP_TO_DATE
-from tests.sim.violation import Violation
 
 DEAD_DISK = pytest.mark.lasting_fault("a disk has failed")
 
@@ -106,12 +104,3 @@ def test_a_guest_that_loses_its_disk_and_then_the_link_restarts_on_the_host_with
     world.cut_path("drbd")
     world.sleep(300)
     assert invariants.find_places(world) == {"web1": "n2"}, world.story()
-
-
-def test_the_played_controller_refuses_actions_that_wait_for_each_other():
-    def wait(name, other):
-        return SimpleNamespace(id=name, inputs=[other], task=name, element={})
-
-    controller.check_graph([wait("stop", "migrate_to"), wait("start", "stop")])
-    with pytest.raises(Violation, match="each transition can end"):
-        controller.check_graph([wait("stop", "migrate_to"), wait("start", "stop"), wait("migrate_to", "start")])

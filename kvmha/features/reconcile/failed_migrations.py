@@ -3,6 +3,7 @@
 | the guest | what is done |
 | is on a node that shuts down | it is shut down, and started elsewhere |
 | has ended, is to stop, or may stay | it is freed |
+| must leave, and it or its replica has failed | it is shut down, and started elsewhere |
 | is drawn to another node | it is freed, and a constraint keeps it here until a retry is due |
 | is driven from this node, as by a standby | it stays blocked until a retry is due; its monitors run from here |
 
@@ -15,8 +16,10 @@ import contextlib
 import functools
 from collections.abc import Callable
 
+from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source, predict_departure
+from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts import Facts
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile import blocked_monitors, causes
@@ -27,6 +30,7 @@ from kvmha.features.reconcile.turns import repair_each
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE
+from kvmha.policy.promotion import FAILED_IN_USE
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib, consent, probes
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
@@ -84,7 +88,7 @@ def _free(context: MigrationContext, facts: Facts, name: str, retries: Retries, 
     if _find_blocked(context).get(name) != context.here or is_paused_for_migration(guest) or not is_quiet(host):
         return
     blocked = BlockedGuest(host, context.document, name, context.here)
-    failure = _monitor(context, guest, say)
+    failure = _find_failed_replica(context, guest) or _monitor(context, guest, say)
     state = qemu_process.read_status(host, guest.identity)
     is_gone = not qemu_process.find_processes(host, guest.identity)
     has_ended = is_gone or (state is not None and state.state in ("crashed", "shutdown"))
@@ -105,6 +109,15 @@ def _free(context: MigrationContext, facts: Facts, name: str, retries: Retries, 
             retries.note_attempt(subject)
         blocked.free(is_gone=is_gone)
     say(f"{name}: cleared its failed migration, so the cluster watches it again")
+
+
+def _find_failed_replica(context: MigrationContext, guest: GuestResource) -> str:
+    """Return which replica has failed below a guest, by its agent's own verdict. The block keeps it from a restart."""
+    node = context.status.node(context.here)
+    scores = node.attributes if node is not None else {}
+    disks = primary_role.list_named(guest.resource)
+    failed = (disk for disk in disks if scores.get(PROMOTION_SCORE_PREFIX + disk) == FAILED_IN_USE)
+    return next((f"{guest.name}: the replica {disk} has failed" for disk in failed), "")
 
 
 def _monitor(context: MigrationContext, guest: GuestResource, say: Callable[[str], None]) -> str:

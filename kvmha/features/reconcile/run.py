@@ -1,8 +1,8 @@
 """One run of kvmha cluster watch on this node.
 
 handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, domains,
-starts, stale history and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A run that is
-unfinished, fails or is killed leaves none.
+starts, fail counts, stale history and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A
+run that is unfinished, fails or is killed leaves none.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ from kvmha.features.reconcile import (
     replicas,
     room_elsewhere,
     thin_pool_repairs,
+    transition_loops,
 )
 from kvmha.features.reconcile.failed_fencings import retry_fencings
 from kvmha.features.reconcile.failed_migrations import end_stays, free_guests
@@ -136,6 +137,7 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
         functools.partial(update_coordinator, context, repairs.saying("outdated DC")),
         functools.partial(definition_copies.renew, host, context.here, text),
         end_restart,
+        functools.partial(transition_loops.break_loops, context, retries, repairs.saying("transition loop")),
         functools.partial(_note_standby, context),
         functools.partial(configurations.follow_configuration, context, say),
         functools.partial(configurations.publish_lost, context),

@@ -17,6 +17,8 @@ from tests.sim.violation import Violation
 INFINITY = 1_000_000
 DELAY_S = 0.25
 HELD_UP_S = 15.0
+LOOP_S = 90.0
+"""Seconds in which kvmha cluster watch has to break a loop: its patience, three turns, and a reserve."""
 DEGRADED = {190: 0, 191: 8}
 
 JOBS = 32
@@ -63,18 +65,17 @@ def plan(text, options):
     code, _out, errors, files = real_pacemaker.ask(argv, text)
     assert "graph.xml" in files, f"crm_simulate exited with {code}: {errors}"
     graph = parse(files["graph.xml"])
-    synapses = tuple(map(Synapse, graph.iterfind("synapse")))
-    check_graph(synapses)
-    return dict(graph.attrib), synapses
+    return dict(graph.attrib), tuple(map(Synapse, graph.iterfind("synapse")))
 
 
-def check_graph(synapses):
-    """Raise Violation if actions wait for each other. The real controller drops them, and plans the same again."""
+def find_loop(synapses):
+    """Return the actions that wait for each other, if any. The real controller drops them, and does all others."""
     try:
         graphlib.TopologicalSorter({synapse.id: synapse.inputs for synapse in synapses}).prepare()
     except graphlib.CycleError as error:
         names = {synapse.id: synapse.element.get("operation_key", synapse.task) for synapse in synapses}
-        raise Violation("each transition can end", " -> ".join(names[each] for each in error.args[1])) from None
+        return " -> ".join(names[each] for each in error.args[1])
+    return ""
 
 
 class Controller:
@@ -91,9 +92,11 @@ class Controller:
         self.is_due = False
         self._rechecks = 0
         self.failed_fencings = Counter()
+        self.loop = ""
+        self._loops = 0
 
     def is_busy(self):
-        return self.is_due or bool(self.running or self.waiting or self.abort_priority)
+        return self.is_due or bool(self.running or self.waiting or self.abort_priority or self.loop)
 
     def abort(self, priority=INFINITY):
         """Begin no further action of this transition, and make a new one when those that run have ended."""
@@ -104,10 +107,12 @@ class Controller:
         self.is_due = False
         self.abort_priority = 0
         if not self.partition.can_act():
+            self.loop = ""
             return
         text = self.partition.cib.text_to_read
         self.settings, synapses = plan(text, time_options(text, self.partition.wall_clock()))
         self.partition.members[0].node.files.tell_watches("/var/lib/pacemaker/pengine/pe-input.last")
+        self._note_loop(find_loop(synapses))
         self.waiting = list(synapses)
         self.confirmed = set()
         interval = parse_interval_ms(self.partition.cib.find_property("cluster-recheck-interval", "15min")) / 1000
@@ -116,6 +121,24 @@ class Controller:
         self._rechecks += 1
         self.world.after(min(interval, by_rule + 1) if by_rule > -1 else interval, self._recheck, self._rechecks)
         self._advance()
+
+    def _note_loop(self, loop):
+        if loop and not self.loop:
+            self.world.note(f"a transition cannot end: {loop}")
+            self._loops += 1
+            self.world.after(LOOP_S, self._judge_loop, self._loops)
+        self.loop = loop
+
+    def _judge_loop(self, number):
+        """Raise Violation if all plans since have had a loop. The watch waits for the actions that run."""
+        if number != self._loops or not self.loop:
+            return
+        if self.partition.controller is not self or not self.partition.can_act():
+            self.loop = ""
+        elif self.running:
+            self.world.after(LOOP_S, self._judge_loop, number)
+        else:
+            raise Violation("each transition can end", self.loop)
 
     def _recheck(self, number):
         if number == self._rechecks:

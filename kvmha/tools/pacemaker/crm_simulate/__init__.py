@@ -7,7 +7,7 @@ import re
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
 from kvmha.policy.program_version import parse_version
-from kvmha.policy.scheduler_plan import PlannedAction, PlannedChange
+from kvmha.policy.scheduler_plan import PlannedAction, PlannedChange, list_stuck
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -97,11 +97,25 @@ def simulate(host: Host, cib: str, *, timeout: float = 60.0) -> Transition:
     """Return what the scheduler would do with a CIB that holds the state of the nodes. Raises CommandError."""
     argv = ARGV if cib.count("<primitive ") < MANY_RESOURCES else PLAN_ARGV
     with temporary_folder() as folder:
-        done = host.run(*argv, given=cib, timeout=timeout, env=_draft_environment(folder))
+        try:
+            done = host.run(*argv, given=cib, timeout=timeout, env=_draft_environment(folder))
+        except CommandFailed as error:
+            done = error.done
+            # A plan with a loop cannot be played, and is what the cluster wants all the same.
+            if INVALID not in done.out or not list_stuck(plan_graph(host, cib, timeout=timeout)):
+                raise
     transition = parse(done.out, is_played=argv == ARGV)
     if transition is None:
         raise CommandError(argv, "printed no readable result")
     return transition
+
+
+def plan_graph(host: Host, cib: str, *, timeout: float = 60.0) -> tuple[PlannedAction, ...]:
+    """Return the actions that the scheduler plans, also if they can never all be done. Raises CommandError."""
+    with temporary_folder() as folder:
+        graph = f"{folder}/{GRAPH}"
+        host.run(*PLAN_ARGV, "--save-graph", graph, given=cib, timeout=timeout, env=_draft_environment(folder))
+        return parse_graph(host.read_bytes(graph, GRAPH_LIMIT).decode())
 
 
 def adds_disruptions(host: Host, cib: str, planned: Transition) -> bool:
@@ -206,6 +220,9 @@ FOLLOWING = ("start", "stop", "move", "migrate", "promote", "demote")
 INCOMPLETE = 1
 """The exit code where a plan could not be carried out to its end, such as a stop on a node that cannot be fenced; the
 rest of it was, and is in the result (CRM_EX_ERROR)."""
+
+INVALID = "An invalid transition was produced"
+"""What it says of such a plan."""
 
 # The second is in every result of a CIB that was read. Of a version that it does not know Pacemaker 3 says only "Error
 # occurred", and ends as after a plan that was not carried out to its end.

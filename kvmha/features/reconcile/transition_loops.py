@@ -1,0 +1,171 @@
+"""Break a transition that cannot end, so that the replica that is ill gives way.
+
+A migration waits for all starts of the guest's replicas, these for all their stops, and those for the migration. So
+Pacemaker does nothing for a guest that is to migrate while one replica stops and one starts. No other form of the
+orders ends that and keeps migrations live (tests/contract/test_transition_loops.py).
+
+| the replica that is to start | what is done |
+| is below the guest, or on the only target of one that must leave | the guest is shut down, and started on its target |
+| is on any other node | a constraint defers its start; the guest migrates before or after that |
+
+A shutdown waits for the replica's next monitor: if the last one has only timed out, its success ends the loop.
+In a standby it would leave no replica that is known to be current, so there the guest runs on, and the loop stays.
+
+Every node does this, as the timers of one that shuts down have stopped. Invariant: a deferral stops only replicas that
+have failed, and never a guest.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterable
+
+from kvmha.cluster.description import primary_role
+from kvmha.features.migration.context import MigrationContext
+from kvmha.features.reconcile.retries import Retries
+from kvmha.policy.formats import format_list
+from kvmha.policy.scheduler_plan import PlannedAction, list_stuck
+from kvmha.record import Record
+from kvmha.tools.pacemaker import cib, consent, crm_simulate, node_clocks
+from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
+from kvmha.tools.pacemaker.cib import Element, deferred_starts, move_constraint, node_status
+
+
+class _Start(Record):
+    """The planned start of a replica."""
+
+    replica: str
+    clone: str
+    disk: str
+    node: str
+
+
+class _Loop(Record):
+    """A migration that waits for itself."""
+
+    guest: str
+    source: str
+    ill: tuple[_Start, ...]
+    """The starts that it waits for, but for those of healthy replicas, which restart only with another one."""
+
+    @property
+    def is_elsewhere(self) -> bool:
+        """Whether the replicas below the guest need no restart."""
+        return bool(self.ill) and all(start.node != self.source for start in self.ill)
+
+
+def break_loops(context: MigrationContext, retries: Retries, say: Callable[[str], None]) -> bool:
+    """Break the loops, or end the deferrals; tell whether there was neither. Raises CommandError, OSError."""
+    if not any(each.agent == DRBD_AGENT for each in context.cib.primitives()):
+        return True
+    # A change would abort the transition, and what has begun may end the loop.
+    if node_status.has_pending_action(context.document.root):
+        return False
+    graph = crm_simulate.plan_graph(context.host, context.document.text)
+    stuck = list_stuck(graph)
+    if any(action.operation.startswith("migrate") and action not in stuck for action in graph):
+        return False
+    loops = _find_loops(context, stuck)
+    if loops:
+        _break(context, loops, retries, say)
+    return _end_deferrals(context, say) and not loops
+
+
+def _break(context: MigrationContext, loops: list[_Loop], retries: Retries, say: Callable[[str], None]) -> None:
+    elsewhere = [loop for loop in loops if loop.is_elsewhere]
+    stopped = _predict_stopped(context, elsewhere)
+    deferred = [loop for loop in elsewhere if loop.guest not in stopped]
+    others = (loop for loop in loops if loop not in deferred)
+    restarted = [loop for loop in others if retries.is_due(f"move of {loop.guest}", _why_no_restart(context, loop))]
+    now = int(node_clocks.read_latest(context.host))
+
+    def edit(root: Element) -> None:
+        _defer(root, deferred)
+        for loop in restarted:
+            move_constraint.lift_block(root, loop.guest, loop.source, now=now)
+
+    if (deferred or restarted) and _edit_if_unchanged(context, edit):
+        for loop in deferred:
+            starts = format_list([f"{start.disk} on {start.node}" for start in loop.ill])
+            say(f"{loop.guest}: deferred the start of {starts}, as that and its migration wait for each other")
+        for loop in restarted:
+            say(f"{loop.guest}: cannot migrate while its replica restarts: the cluster restarts it on another node")
+
+
+def _find_loops(context: MigrationContext, stuck: tuple[PlannedAction, ...]) -> list[_Loop]:
+    starts = _list_starts(context, stuck)
+    healthy = {
+        (each.name.partition(":")[0], node)
+        for each in context.status.resources
+        for node in each.nodes
+        if not each.is_failed
+    }
+    loops = []
+    for action in stuck:
+        guest = context.cib.resource(action.resource) if action.operation == "migrate_to" else None
+        disks = primary_role.list_named(context.cib.effective(guest)) if guest is not None else []
+        own = [start for start in starts if start.disk in disks]
+        names = (action.resource, *(start.replica for start in own))
+        if own and all(consent.may_act(context.document, context.status, name) for name in names):
+            ill = tuple(start for start in own if (start.replica, start.node) not in healthy)
+            loops.append(_Loop(guest=action.resource, source=action.node, ill=ill))
+    return loops
+
+
+def _list_starts(context: MigrationContext, actions: Iterable[PlannedAction]) -> list[_Start]:
+    replicas = {each.id: each for each in context.cib.primitives() if each.agent == DRBD_AGENT}
+    return [
+        _Start(replica=replica.id, clone=replica.parent, disk=replica.params.get("drbd_resource", ""), node=action.node)
+        for action in actions
+        if action.operation == "start" and (replica := replicas.get(action.resource.partition(":")[0]))
+    ]
+
+
+def _defer(root: Element, loops: Iterable[_Loop]) -> None:
+    deferred_starts.add(root, ((start.clone, start.node) for loop in loops for start in loop.ill))
+
+
+def _predict_stopped(context: MigrationContext, loops: list[_Loop]) -> set[str]:
+    """Return the resources that would be left without a node if the starts of these loops were deferred."""
+    if not loops:
+        return set()
+    edited = context.document.edited(functools.partial(_defer, loops=loops))
+    graph = crm_simulate.plan_graph(context.host, edited.text)
+    stopped = {action.resource for action in graph if action.operation == "stop"}
+    return stopped - {action.resource for action in graph if action.operation == "start"}
+
+
+def _why_no_restart(context: MigrationContext, loop: _Loop) -> str:
+    """Return why a guest is better off in the loop. A replica that starts without its peer cannot be promoted."""
+    source = context.status.node(loop.source)
+    if loop.is_elsewhere and source is not None and source.is_standby and not source.is_shutting_down:
+        return f"{loop.source} is in standby, and the replica {loop.ill[0].disk} has failed on {loop.ill[0].node}"
+    return ""
+
+
+def _end_deferrals(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Remove those without which no loop comes back; tell whether there were none."""
+    clones = deferred_starts.list_clones(context.document.root)
+    if not clones:
+        return True
+    without = context.document.edited(functools.partial(deferred_starts.remove, clones=clones))
+    stuck = list_stuck(crm_simulate.plan_graph(context.host, without.text))
+    ended = clones - {start.clone for start in _list_starts(context, stuck)}
+    end = functools.partial(deferred_starts.remove, clones=ended)
+    if ended and _edit_if_unchanged(context, end):
+        say(f"{format_list(sorted(ended))}: the start is no longer deferred")
+    return False
+
+
+def _edit_if_unchanged(context: MigrationContext, edit: Callable[[Element], None]) -> bool:
+    """Make an edit, unless another node has been quicker or an action has begun; tell whether it was made."""
+    is_made = False
+
+    def edit_same(root: Element) -> None:
+        nonlocal is_made
+        is_made = root.get("epoch") == context.document.root.get("epoch") and not node_status.has_pending_action(root)
+        if is_made:
+            edit(root)
+
+    cib.apply_edit(context.host, edit_same)
+    return is_made
