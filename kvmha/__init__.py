@@ -32,5 +32,8 @@ FAILED_DISK_MARKS = "/var/lib/kvmha/drbd-failed"
 FAILED_DISK_PREFIX = "drbd-failed-"
 """The node attribute that says so; the resource's name follows."""
 
+LACKS_DATA_MARK = "/run/kvmha/lacks-data"
+"""It exists on the node of a pair whose peer has the only current data. The quorum device's heuristics ask for it."""
+
 COPY_MARK = "secret,id=kvmha-copy,data=-"
 """An object without effect in the arguments of qemu-img or qemu-nbd: it is kvmha's work, and can be repeated."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from kvmha.policy import (
     drill_gates,
     dual_primary_rules,
+    failover,
     fencing_proof,
     migration_convergence,
     migration_devices,
@@ -323,7 +324,7 @@ def check_survivor(snapshot: ClusterSnapshot, found: SurvivorDecision) -> None:
     """Raise AssertionError where a decision breaks what this module promises."""
     assert len(found.delays) <= 1 or found.act == survivor.REFUSE, "delays are laid over more than one device"
     whole = all(node.is_online and not node.is_unclean and not node.is_pending for node in snapshot.members)
-    holder = survivor.find_data_holder(snapshot)
+    holder = failover.find_data_holder(snapshot)
     assert found.act != survivor.CHANGE or found.choice is None or whole or holder, "a delay is chosen in trouble"
     assert not holder or found.choice is None or found.choice.node == holder, "the only current data are given up"
     assert found.act != survivor.REFUSE or found.delays == found.now, "something is changed in spite of a brake"

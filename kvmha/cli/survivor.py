@@ -9,6 +9,7 @@ from kvmha.cli import cluster_options
 from kvmha.cli.output import start_report
 from kvmha.cluster.whatif import survivor
 from kvmha.errors import UserError
+from kvmha.features.reconcile import device_vote
 from kvmha.features.reconcile.fence_delays import apply_delays, plan_for_timer
 from kvmha.host import Host
 from kvmha.policy.survivor import CHANGE, KEEP, SurvivorDecision
@@ -23,13 +24,18 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if args.cib and (args.apply or args.if_coordinator):
         raise UserError("--cib: cannot be used with --apply or --if-coordinator")
     report = start_report(args)
+    files = cluster_options.chosen_files(args)
+    is_timer = args.if_coordinator and args.apply and not args.dry_run
     if args.if_coordinator and not survivor.is_coordinator(host):
+        if is_timer and device_vote.is_asked(host):
+            # Each node has its own mark.
+            plan_for_timer(host, files)
         if args.json:
             report.finish(written=False, problem="")
         return 0
-    files = cluster_options.chosen_files(args)
-    is_timer = args.if_coordinator and args.apply and not args.dry_run
     plan = plan_for_timer(host, files) if is_timer else survivor.plan_survivor(host, files)
+    if args.apply and not args.dry_run and not is_timer:
+        device_vote.update_mark(host, plan.snapshot)
     survival = plan.decision
     is_written = False
     problem = ""

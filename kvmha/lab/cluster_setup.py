@@ -192,7 +192,7 @@ def form_cluster(host: Host, lab: Lab, progress: Progress) -> None:
     nodes = lab.plan.nodes
     _configure_cluster(host, lab, progress)
     _wait_started(host, lab, nodes[0].name, progress)
-    if len(nodes) == min(SIZES) and not lab.plan.quorum_device:
+    if len(nodes) == min(SIZES):
         for node in nodes:
             lab.run(node.name, "sh", "-c", ENABLE_SURVIVOR, timeout=PREPARE_TIMEOUT_S)
 

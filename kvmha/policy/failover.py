@@ -107,6 +107,38 @@ def quorum_settings(snapshot: ClusterSnapshot) -> tuple[quorum.QuorumSettings, b
     return quorum.QuorumSettings(voters=voters, two_node=len(voters) == 2), True
 
 
+def find_data_holder(snapshot: ClusterSnapshot) -> str:
+    """Return the node that has more disks up to date alone than any other one; empty if there is none."""
+    counts = {node.name: count_only_copies(snapshot, node.name) for node in snapshot.members if node.is_online}
+    most = max(counts.values(), default=0)
+    holders = [name for name, count in counts.items() if count == most]
+    return holders[0] if most and len(holders) == 1 else ""
+
+
+def count_only_copies(snapshot: ClusterSnapshot, name: str) -> int:
+    """Return how many disks are up to date on this node alone."""
+    online = {node.name for node in snapshot.members if node.is_online}
+    current = [each for each in snapshot.replicas if each.node in online and (each.score or 0) >= UP_TO_DATE_SCORE]
+    return len(
+        {each.disk for each in current if each.node == name} - {each.disk for each in current if each.node != name}
+    )
+
+
+def find_favoured_node(snapshot: ClusterSnapshot) -> str:
+    """Return the node of a whole pair that its quorum device prefers, for its data; empty for none."""
+    device = quorum_settings(snapshot)[0].device
+    is_whole_pair = [node.is_online for node in snapshot.members] == [True, True]
+    return find_data_holder(snapshot) if device is not None and device.asks_for_data and is_whole_pair else ""
+
+
+def _with_favoured_node(settings: quorum.QuorumSettings, name: str) -> quorum.QuorumSettings:
+    """Return the settings with this node as the device's tie breaker: that is all that failed heuristics do."""
+    nodeid = next((voter.nodeid for voter in settings.voters if voter.name == name), None)
+    if settings.device is None or nodeid is None:
+        return settings
+    return settings.replace(device=settings.device.replace(tie_breaker=str(nodeid)))
+
+
 def predict_failover(snapshot: ClusterSnapshot, trouble: FailureEvent) -> FailoverOutlook:
     """Return which nodes go on after a failure, seen from the part that acts."""
     settings, is_assumed = quorum_settings(snapshot)
@@ -119,6 +151,7 @@ def predict_failover(snapshot: ClusterSnapshot, trouble: FailureEvent) -> Failov
     rest = [name for name in alive if name not in trouble.cut]
     parts = ([rest] if rest else []) + alone
     device_alive = trouble.device_alive and snapshot.is_device_alive is not False
+    settings = _with_favoured_node(settings, find_favoured_node(snapshot))
     judgement = quorum.judge_split(settings, parts, device_alive=device_alive)
     quorate = [verdict.part.members for verdict in judgement.parts if verdict.part.is_quorate]
     if trouble.lacks_quorum:

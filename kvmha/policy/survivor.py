@@ -16,9 +16,11 @@ from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, ClusterSnapshot, Node, NodeFenceDevice, Resource
 from kvmha.policy.failover import (
     RACE_MARGIN_S,
-    UP_TO_DATE_SCORE,
     WARNING,
     Caution,
+    count_only_copies,
+    find_data_holder,
+    find_favoured_node,
     node_priority,
     priority_delay,
     quorum_settings,
@@ -95,6 +97,8 @@ def choose_survivor(snapshot: ClusterSnapshot) -> SurvivorDecision:
     now = {device.name: device.steered for node in snapshot.members for device in node.fencing if device.steered}
     if not _is_pair(snapshot):
         message = "not a pair alone: three votes or a quorum device decide who goes on"
+        if holder := find_favoured_node(snapshot):
+            message = f"{holder} should survive a split ({CRITERIA[0]}); the quorum device is to vote for it"
         return SurvivorDecision(act=CHANGE if now else KEEP, choice=None, now=now, said=message)
     holder = find_data_holder(snapshot)
     if holder:
@@ -133,20 +137,10 @@ def _is_pair(snapshot: ClusterSnapshot) -> bool:
     return len(settings.voters) == 2 and settings.device is None
 
 
-def find_data_holder(snapshot: ClusterSnapshot) -> str:
-    """Return the node that has more disks up to date alone than any other one; empty if there is none."""
-    counts = {node.name: _count_only_copies(snapshot, node.name) for node in snapshot.members if node.is_online}
-    most = max(counts.values(), default=0)
-    holders = [name for name, count in counts.items() if count == most]
-    return holders[0] if most and len(holders) == 1 else ""
-
-
-def _count_only_copies(snapshot: ClusterSnapshot, name: str) -> int:
-    online = {node.name for node in snapshot.members if node.is_online}
-    current = [each for each in snapshot.replicas if each.node in online and (each.score or 0) >= UP_TO_DATE_SCORE]
-    return len(
-        {each.disk for each in current if each.node == name} - {each.disk for each in current if each.node != name}
-    )
+def find_yielding_node(snapshot: ClusterSnapshot) -> str:
+    """Return the node that has to leave the quorum device's vote to its peer, for its data; empty for none."""
+    holder = find_favoured_node(snapshot)
+    return next(node.name for node in snapshot.members if node.name != holder) if holder else ""
 
 
 def _with_moves_to_rival(snapshot: ClusterSnapshot, node: str) -> ClusterSnapshot:
@@ -259,7 +253,7 @@ def preferred_node(snapshot: ClusterSnapshot) -> SurvivorChoice | None:
 
 
 def _rank_node(snapshot: ClusterSnapshot, node: Node, other: Node, room: NPlusOne) -> tuple[int, ...]:
-    fresh = _count_only_copies(snapshot, node.name)
+    fresh = count_only_copies(snapshot, node.name)
     faults = int(not node.is_usable) + sum(each.node == node.name and not each.is_pause for each in snapshot.failures)
     # A guest of a size that nobody knows tells nothing for either.
     lacking = [

@@ -244,6 +244,16 @@ def test_the_survivor_is_chosen_unless_another_node_is_known_to_coordinate(node,
     assert node.list_started() == ["survivor"]
 
 
+def test_each_node_keeps_its_own_mark_for_a_quorum_device(node, monkeypatch):
+    mark = "/run/kvmha/lacks-data"
+    node.put("/etc/corosync/corosync.conf", f"exec_kvmha: /usr/bin/test ! -e {node.folder}{mark}\n")
+    node.answer(cibadmin="echo '<cib/>'")
+    assert node.list_started() == ["survivor"]
+    assert rest(node, monkeypatch, "survivor")
+    node.put(mark, "")
+    assert node.list_started() == ["survivor"]
+
+
 def test_the_choice_of_the_survivor_rests_until_the_status_or_corosync_changes(node, monkeypatch):
     node.answer(crmadmin="echo 'Designated Controller is: n1'", cibadmin="echo '<cib num_updates=\"1\"/>'")
     assert node.list_started() == ["survivor"]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 from pathlib import Path
 
 import pytest
@@ -384,7 +385,7 @@ def test_pcs_writes_the_same_corosync_conf(wanted, warm_pcs, tmp_path):
     )
     if wanted.quorum.device:
         words = re.search(r"pcs quorum device add (.*?)>&2", script, re.DOTALL)[1]
-        argv = ("quorum", "device", "add", *words.replace("\\\n", " ").split())
+        argv = ("quorum", "device", "add", *shlex.split(words.replace("\\\n", " ")))
         # Without --force pcs asks the device's pcsd for its certificate; with a file it only writes.
         told(str(warm_pcs), "--corosync_conf", made, *argv)
     theirs = settings(Path(made).read_text())

@@ -521,10 +521,26 @@ survivor-by-data-in-trouble:
 survivor-chosen-at-once:
   harm: a host without a disk stays the survivor for a minute
   file: resources/drbd/promotion_score.py
-  text: 'if _is_current(before) and not _is_current(value):'
-  instead: 'if False:'
+  text: 'has_fallen = _is_current(before) and not _is_current(value)'
+  instead: 'has_fallen = False'
   tests:
     - unit/resources/drbd/test_promotion_score.py::test_a_score_that_falls_has_the_survivor_chosen_at_once_and_once
+
+device-votes-for-data:
+  harm: the host without a disk gets the quorum device's vote, and fences the only current copy
+  file: features/reconcile/device_vote.py
+  text: 'host.write(LACKS_DATA_MARK, "")'
+  instead: 'pass'
+  tests:
+    - unit/features/reconcile/test_device_vote.py::test_only_a_node_that_lacks_what_its_peer_has_is_marked
+
+device-vote-stays:
+  harm: the vote changes sides in a split, and both hosts are fenced
+  file: features/reconcile/device_vote.py
+  text: 'if not (sees_peer if is_wanted else votes.is_quorate):'
+  instead: 'if False:'
+  tests:
+    - unit/features/reconcile/test_device_vote.py::test_no_mark_moves_the_vote_once_the_pair_has_split
 
 no-start-without-disk:
   harm: a guest boots on a host without a disk, while the host with its data goes down

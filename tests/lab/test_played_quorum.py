@@ -7,7 +7,9 @@ import os
 
 import pytest
 
+from kvmha import LACKS_DATA_MARK
 from kvmha.cluster.description import cluster_yaml, render
+from kvmha.features.apply import corosync_items
 from kvmha.features.apply.new_cluster_by_ssh import WRITE_CONF
 from kvmha.features.apply.quorum_device import CONNECT
 from kvmha.host import Host
@@ -45,6 +47,15 @@ class Real:
         self.run(name, "nft 'add chain inet cut out { type filter hook output priority 0; }'")
         self.run(name, "nft 'add rule inet cut in iif eth0 drop; add rule inet cut out oif eth0 drop'")
 
+    def split(self):
+        self.run("n1", "nft 'add table inet split; add chain inet split in { type filter hook input priority 0; }'")
+        self.run("n1", "nft 'add chain inet split out { type filter hook output priority 0; }'")
+        self.run("n1", "nft 'add rule inet split in ip saddr 10.77.0.12 drop'")
+        self.run("n1", "nft 'add rule inet split out ip daddr 10.77.0.12 drop'")
+
+    def join(self):
+        self.run("n1", "nft delete table inet split")
+
     def poll(self):
         return self.host.poll(90, 0.5)
 
@@ -67,6 +78,12 @@ class Played:
     def cut(self, name):
         self.world.cut_off(self.world.nodes[name])
 
+    def split(self):
+        self.world.cut_path("corosync")
+
+    def join(self):
+        self.world.cut_path("corosync", is_cut=False)
+
     def poll(self):
         yield self.world.sleep(30)
 
@@ -84,6 +101,31 @@ def load(cluster, conf):
     for name in NODES:
         cluster.run(name, WRITE_CONF, given=conf)
     cluster.run("n1", "corosync-cfgtool -R")
+
+
+def split_for(cluster, winner):
+    cluster.split()
+    # Until the device has decided, each node shows the vote that it had.
+    expect(cluster, next(name for name in NODES if name != winner), "1 of 3, device 0: Qdevice")
+    expect(cluster, winner, "2 of 3, device 1: Quorate Qdevice")
+    cluster.join()
+    for name in NODES:
+        expect(cluster, name, "3 of 3, device 1: Quorate Qdevice")
+
+
+def lack_data_and_split(cluster, conf):
+    """Leave both nodes with a mark. The heuristics come by a reload, as in an upgrade."""
+    fields = corosync_items.fields(corosync_conf.parse(conf))
+    heuristics = {name: value for name, value in fields.items() if ".heuristics." in name}
+    old = corosync_items.replace_fields(conf, dict.fromkeys(heuristics))
+    mark = f"mkdir -p {os.path.dirname(LACKS_DATA_MARK)}; : >{LACKS_DATA_MARK}"
+    load(cluster, old)
+    cluster.run("n1", mark)
+    split_for(cluster, "n1")
+    load(cluster, corosync_items.replace_fields(old, heuristics))
+    split_for(cluster, "n2")
+    cluster.run("n2", mark)
+    split_for(cluster, "n1")
 
 
 def add_device_and_lose_nodes(cluster):
@@ -116,6 +158,7 @@ def add_device_and_lose_nodes(cluster):
         expect(cluster, name, "2 of 3, device 0: Quorate")
         cluster.start(name, "corosync-qdevice")
         expect(cluster, name, "3 of 3, device 1: Quorate Qdevice")
+    lack_data_and_split(cluster, after)
     cluster.cut("n1")
     expect(cluster, "n2", "2 of 3, device 1: Quorate Qdevice")
     expect(cluster, "n1", "1 of 3, device 0: Qdevice")

@@ -18,15 +18,15 @@ TIMEOUT_S = 5.0
 def with_timer(
     host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, reports: Mapping[str, NodeReport]
 ) -> ProtectionStatus:
-    """Return the status with what the timer will mend, if it runs here and the coordinator has not reported it off."""
+    """Return the status with what the timer will mend, if it runs here and is not off on the node that has to act."""
     if all(point.level == WELL for point in status.points if point.name == "split"):
         return status
     try:
         units = systemctl.query_units(host, survivor.TIMER, timeout=TIMEOUT_S)
     except CommandError:
         return status
-    if snapshot.dc in reports:
-        units += tuple(unit for unit in reports[snapshot.dc].facts.units or () if unit.name == survivor.TIMER)
+    for name in reports.keys() & {survivor.find_yielding_node(snapshot) or snapshot.dc}:
+        units += tuple(unit for unit in reports[name].facts.units or () if unit.name == survivor.TIMER)
     if not units or not all(unit.is_active for unit in units):
         return status
     (point,) = judge_split(snapshot, has_timer=True)

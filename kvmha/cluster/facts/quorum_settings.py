@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from kvmha.cluster.facts.ring import Ring, RingNode
 from kvmha.policy import quorum
+from kvmha.tools.corosync import corosync_conf
 
 
 def quorum_settings(ring: Ring, names: Mapping[str, str] | None = None) -> quorum.QuorumSettings:
@@ -38,6 +39,7 @@ def quorum_settings(ring: Ring, names: Mapping[str, str] | None = None) -> quoru
             algorithm=settings.device.algorithm,
             votes=settings.device.votes if section.section("device").value("votes") else None,
             tie_breaker=section.section("device").section("net").value("tie_breaker", quorum.LOWEST),
+            asks_for_data=corosync_conf.asks_for_data(ring.section),
         ),
     )
 

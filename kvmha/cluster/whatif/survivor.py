@@ -7,7 +7,7 @@ from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.cluster_source import ClusterFiles, Source
 from kvmha.host import Host
 from kvmha.nodes import own_name
-from kvmha.policy import survivor
+from kvmha.policy import failover, survivor
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.survivor import SurvivorDecision
 from kvmha.record import Record
@@ -50,7 +50,7 @@ def write_delays(host: Host, plan: SurvivorPlan) -> None:
     survival = plan.decision
     before = cib_reader.load(plan.source.text).root
     # No change of the configuration makes other data current, and a busy cluster has many.
-    is_urgent = bool(survivor.find_data_holder(plan.snapshot))
+    is_urgent = bool(failover.find_data_holder(plan.snapshot))
 
     def edit(root: Element) -> None:
         if not is_urgent and (_membership(root) != _membership(before) or root.get("epoch") != before.get("epoch")):

@@ -5,7 +5,7 @@ Each step finds out whether it has been taken, so an interrupted run continues w
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster.description.cluster_yaml import is_pair
@@ -30,6 +30,7 @@ from kvmha.host import Host
 from kvmha.policy.survivor import TIMER as SURVIVOR_TIMER
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
+from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon
 
 
@@ -77,6 +78,9 @@ def _set_up(host: Host, path: str, options: ApplyOptions, certificates: Certific
             with services.claim():
                 _prepare_hosts(hosts, certificate_plan)
                 services.start()
+            if _asks_for_data(wanted):
+                is_on = f"systemctl --quiet is-enabled {SURVIVOR_TIMER}"
+                _enable_survivor_timer(hosts, [node for node in hosts.surveys if not hosts.shell.succeeds(node, is_on)])
         if options.is_dry_run:
             return SetupResult(plan=plan)
         return apply_and_prove(hosts, wanted)
@@ -126,6 +130,15 @@ def admit(host: Host, wanted: WantedCluster, options: ApplyOptions) -> ApplyPlan
     return plan
 
 
+def _asks_for_data(wanted: WantedCluster) -> bool:
+    return corosync_conf.asks_for_data(corosync_conf.parse(wanted.corosync))
+
+
+def _enable_survivor_timer(hosts: HostPreparation, names: Sequence[str]) -> None:
+    if names and hosts.announce(f"let the cluster choose who survives a split: {SURVIVOR_TIMER}"):
+        hosts.run_on(names, f"systemctl --quiet enable --now {SURVIVOR_TIMER}")
+
+
 def _start_cluster(hosts: HostPreparation, wanted: WantedCluster) -> None:
     """Start a cluster that is not in use yet on all hosts."""
     host = hosts.shell.host
@@ -133,8 +146,8 @@ def _start_cluster(hosts: HostPreparation, wanted: WantedCluster) -> None:
     hosts.authenticate_pcs()
     quorum_device.install_certificates(hosts)
     hosts.enable_sbd(names)
-    if is_pair(wanted.description) and hosts.announce(f"let the cluster choose who survives a split: {SURVIVOR_TIMER}"):
-        hosts.run_on(names, f"systemctl --quiet enable --now {SURVIVOR_TIMER}")
+    if is_pair(wanted.description) or _asks_for_data(wanted):
+        _enable_survivor_timer(hosts, names)
     if hosts.options.is_dry_run:
         hosts.announce(f"start the cluster on {', '.join(names)}, and apply the description")
         return

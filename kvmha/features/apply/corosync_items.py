@@ -35,6 +35,9 @@ RELOADED_KEYS = (
 RELOADED_LINK_KEYS = ("knet_ping_interval", "knet_ping_timeout", "knet_pong_count")
 """Keys of a link that it reloads too (exec/totemknet.c). They go with the token: a link must fail before that does."""
 
+RELOADED_DEVICE_KEYS = ("heuristics.mode", "heuristics.timeout", "heuristics.exec_kvmha")
+"""Keys of the quorum device that corosync-qdevice takes over from a reload (qdevices/qdevice-cmap.c)."""
+
 MAX_LINKS = 8
 
 
@@ -70,6 +73,9 @@ def fields(root: Section) -> dict[str, str]:
 def find_reloaded(changes: Mapping[str, str | None]) -> dict[str, str | None]:
     """Return those of the changed fields that corosync reloads while it runs."""
     keys: dict[str, tuple[str, ...]] = {"totem": RELOADED_KEYS}
+    # They come and go with the device, and suit one algorithm.
+    if not {"quorum device.model", "quorum device.net.algorithm"} & changes.keys():
+        keys["quorum device"] = RELOADED_DEVICE_KEYS
     for number in map(str, range(MAX_LINKS)):
         # A link whose addresses are still to be changed may not exist.
         if not any(name.endswith(f".ring{number}_addr") for name in changes):
@@ -80,11 +86,13 @@ def find_reloaded(changes: Mapping[str, str | None]) -> dict[str, str | None]:
 
 
 def replace_fields(text: str, changes: Mapping[str, str | None]) -> str:
-    """Return a corosync.conf with these fields of totem and of its links. Raises CorosyncConfError."""
+    """Return a corosync.conf with these fields of totem, its links and the heuristics. Raises CorosyncConfError."""
     for name, value in changes.items():
         section, _, key = name.partition(".")
         if section == "totem":
             text = corosync_conf.replace_totem(text, {key: value})
+        elif section == "quorum device":
+            text = corosync_conf.replace_heuristics(text, {key.removeprefix("heuristics."): value})
         else:
             text = corosync_conf.replace_link(text, section.removeprefix("link "), {key: value})
     return text

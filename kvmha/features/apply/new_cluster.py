@@ -189,7 +189,9 @@ def quorum_device_argv(wanted: WantedCluster) -> tuple[str, ...]:
     device = corosync_conf.parse(wanted.corosync).section("quorum").section("device")
     own = [f"{key}={value}" for key, value in device.values if key in ("timeout", "sync_timeout")]
     net = [f"{key}={value}" for key, value in device.section("net").values]
-    return (pcs.PROGRAM, "quorum", "device", "add", *own, "model", "net", *net)
+    heuristics = [f"{key}={value}" for key, value in device.section("heuristics").values]
+    argv = (pcs.PROGRAM, "quorum", "device", "add", *own, "model", "net", *net)
+    return (*argv, "heuristics", *heuristics) if heuristics else argv
 
 
 def change_corosync(host: Host, names: tuple[str, ...], fields: dict[str, str | None]) -> None:

@@ -5,16 +5,18 @@ from __future__ import annotations
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.whatif import survivor
+from kvmha.features.reconcile import device_vote
 from kvmha.host import Host
 from kvmha.policy.survivor import KEEP
 from kvmha.tools.systemd import timer_rest
 
 
 def plan_for_timer(host: Host, files: ClusterFiles) -> survivor.SurvivorPlan:
-    """Return the plan; if the delays are right, the timer rests until the cluster changes. Raises as the plan does."""
+    """Return the plan, and update the mark; if all is right, the timer rests. Raises OSError, and as the plan does."""
     rest = timer_rest.TimerRest(host, timer_rest.SURVIVOR)
     plan = survivor.plan_survivor(host, files)
-    if plan.decision.act == KEEP and rest.is_possible:
+    is_mark_right = device_vote.update_mark(host, plan.snapshot)
+    if plan.decision.act == KEEP and is_mark_right and rest.is_possible:
         rest.last_until(rest.began_at + timer_rest.LONGEST_S)
     return plan
 

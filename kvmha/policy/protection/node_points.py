@@ -177,6 +177,9 @@ def judge_split(snapshot: ClusterSnapshot, *, has_timer: bool = False) -> Iterab
 
     ``has_timer`` tells that kvmha-survivor.timer sets the delay, so that no person has to.
     """
+    if failover.quorum_settings(snapshot)[0].device is not None:
+        yield from _judge_split_by_device(snapshot, has_timer=has_timer)
+        return
     # An action that is under way only postpones a change of the delay.
     idle = snapshot.replace(resources=tuple(resource.replace(pending="") for resource in snapshot.resources))
     decided = survivor.choose_survivor(idle)
@@ -200,3 +203,23 @@ def judge_split(snapshot: ClusterSnapshot, *, has_timer: bool = False) -> Iterab
         return
     condition = "" if idle == snapshot else "when nothing is under way:"
     yield point.replace(remedy=advise("kvmha survivor --apply", "corrects the delay", condition=condition))
+
+
+def _judge_split_by_device(snapshot: ClusterSnapshot, *, has_timer: bool) -> Iterable[ProtectionPoint]:
+    """Say whether the quorum device would vote for the node with the only current data, if the pair has such a one."""
+    holder = failover.find_data_holder(snapshot)
+    if not holder or [node.is_online for node in snapshot.members] != [True, True]:
+        return
+    wish = f"{holder} should survive a split"
+    why = f"{wish} ({survivor.CRITERIA[0]})"
+    is_asked = bool(failover.find_favoured_node(snapshot))
+    if is_asked and has_timer:
+        yield ProtectionPoint(name="split", level=WELL, said=f"{why}, and will", summary=f"{wish}, and will")
+    elif is_asked:
+        said = f"{why}, which needs {survivor.TIMER} on both nodes"
+        remedy = advise(f"systemctl enable --now {survivor.TIMER}", "starts it")
+        yield ProtectionPoint(name="split", level=REDUCED, said=said, remedy=remedy)
+    else:
+        said = f"{why}, and the quorum device ignores data"
+        remedy = advise("kvmha cluster setup cluster.yaml", "changes that, with the algorithm ffsplit")
+        yield ProtectionPoint(name="split", level=REDUCED, said=said, remedy=remedy)

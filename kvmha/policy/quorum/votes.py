@@ -33,6 +33,8 @@ class VotingDevice(Record):
     """None: as many as there are nodes, less one."""
     tie_breaker: str = LOWEST
     """Which of equal parts it votes for: the one with the lowest or highest node id, or with the node of this id."""
+    asks_for_data: bool = False
+    """Its heuristics fail on a node that lacks current data, which counts before the tie breaker."""
 
 
 class QuorumSettings(Record):

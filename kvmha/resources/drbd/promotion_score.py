@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posix
 
-from kvmha import DUAL_PRIMARY_MARKS, HELD_MARKS, PROMOTION_SCORE_PREFIX
+from kvmha import DUAL_PRIMARY_MARKS, HELD_MARKS, LACKS_DATA_MARK, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.policy import promotion
@@ -28,6 +28,8 @@ RISE_DELAY_S = 20.0
 """Seconds beyond a monitor interval for a migration from a failed disk to begin, or for the cluster to complete it."""
 
 NONE = "-"
+
+COROSYNC_CONF = "/etc/corosync/corosync.conf"
 
 SURVIVOR_TIMER = "/etc/systemd/system/timers.target.wants/kvmha-survivor.timer"
 """It exists where kvmha is to choose the survivor of a split."""
@@ -112,8 +114,25 @@ def _write_and_record(agent: Agent, resource: str, value: str, reason: str, *, c
         replica_state.update_words(agent, resource, changes)
     finally:
         agent.host.unlock(lock)
-    if _is_current(before) and not _is_current(value):
+    has_fallen = _is_current(before) and not _is_current(value)
+    if has_fallen or (before != value and _concerns_quorum_device(agent, value)):
         _have_survivor_chosen(agent, resource)
+
+
+def report_failed_start(agent: Agent, resource: str) -> None:
+    """Have the quorum device prefer the peer of a replica that never got a score."""
+    if _concerns_quorum_device(agent, NONE):
+        _have_survivor_chosen(agent, resource)
+
+
+def _concerns_quorum_device(agent: Agent, value: str) -> bool:
+    """Tell whether a new score may change this node's mark, which a boot has removed, or a resync has outdated."""
+    if _is_current(value):
+        return agent.host.exists(LACKS_DATA_MARK)
+    try:
+        return LACKS_DATA_MARK.encode() in agent.host.read_bytes(COROSYNC_CONF)
+    except OSError:
+        return False
 
 
 def _is_current(value: str) -> bool:
@@ -121,7 +140,7 @@ def _is_current(value: str) -> bool:
 
 
 def _have_survivor_chosen(agent: Agent, resource: str) -> None:
-    """Have the peer, which now has the only current data, survive a split. The timer would take a minute."""
+    """Have the node that now has the only current data survive a split. The timer would take a minute."""
     from kvmha.tools.systemd import systemctl
 
     try:

@@ -121,6 +121,8 @@ def _clean_up(agent: Agent, resource: str, *, notice: str, was_up: bool) -> None
     # The score of a replica that was up may not have been recorded.
     if was_up or stored_values.get("score"):
         promotion_score.delete_score(agent, resource)
+    if not stored_values.get("score"):
+        promotion_score.report_failed_start(agent, resource)
     last_notice = stored_values.get("told", "")
     if notice != last_notice and cluster_nodes.send_notice(agent, resource, notice):
         last_notice = notice

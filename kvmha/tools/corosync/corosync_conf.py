@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha import LACKS_DATA_MARK
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -175,6 +176,30 @@ def replace_link(text: str, number: str, values: Mapping[str, str | None]) -> st
     end = _find_end(lines, totem.line)
     lines[end:end] = ("    interface {", f"        linknumber: {number}", "    }")
     return _replace_keys(lines, end + 1, values, "        ")
+
+
+def asks_for_data(root: Section) -> bool:
+    """Tell whether the quorum device votes against a node that lacks current data, and only while it does."""
+    device = root.section("quorum").section("device")
+    heuristics = device.section("heuristics")
+    # With the mode sync a failure would count until the next change of the membership, also against a lone survivor.
+    is_repeated = bool(heuristics.is_yes("mode"))
+    is_ffsplit = device.section("net").value("algorithm", "ffsplit") == "ffsplit"
+    return is_ffsplit and is_repeated and LACKS_DATA_MARK in heuristics.value("exec_kvmha").split()
+
+
+def replace_heuristics(text: str, values: Mapping[str, str | None]) -> str:
+    """Return the text with these keys of the quorum device's heuristics set. Raises CorosyncConfError."""
+    device = parse(text).section("quorum").section("device")
+    if not device.line:
+        raise CorosyncConfError("no section quorum.device")
+    lines = text.splitlines()
+    start = device.section("heuristics").line
+    if not start:
+        end = _find_end(lines, device.line)
+        lines[end:end] = ("        heuristics {", "        }")
+        start = end + 1
+    return _replace_keys(lines, start, values, "            ")
 
 
 def replace_section(text: str, source: str, name: str) -> str:

@@ -66,11 +66,25 @@ class QuorumDevice:
         certificate = self.node.files.find(CERTIFICATE)
         return bool(certificate) and certificate.content == server.files.read(AUTHORITY)
 
+    def passes_heuristics(self):
+        """Tell whether each command succeeds. A new result counts at the next change of the network."""
+        heuristics = self.corosync.device.section("heuristics")
+        if heuristics.value("mode", "off") == "off":
+            return True
+        commands = [value.split() for key, value in heuristics.values if key.startswith("exec_")]
+        if any(words[:-1] != ["/usr/bin/test", "!", "-e"] for words in commands):
+            raise NotPlayed(commands)
+        return not any(self.node.files.find(words[-1]) for words in commands)
+
     def has_vote(self):
-        """Tell whether qnetd chooses this node's part: the largest, then one that has the vote, then the lowest id."""
+        """Tell whether qnetd chooses this node's part.
+
+        It takes the largest, then one whose heuristics pass, then one that has the vote, then the lowest id.
+        """
         daemons = [self.node.world.nodes[name].part(Corosync) for name in self.corosync.ids]
         asking = [each for each in daemons if each.voter and each.voter.is_connected()]
-        best = max(asking, key=lambda each: (len(each.find_reached()), each.device_votes), default=None)
+        ranks = {each: (len(each.find_reached()), each.voter.passes_heuristics(), each.device_votes) for each in asking}
+        best = max(ranks, key=ranks.get, default=None)
         return self.corosync in asking and best.find_reached() == self.corosync.find_reached()
 
 
