@@ -140,3 +140,11 @@ def test_a_loop_that_stays_fails_the_story():
     time_out_monitors(world, "n1")
     with pytest.raises(Violation, match="each transition can end"):
         world.settle()
+
+
+def test_the_failure_of_a_replica_starts_the_watch():
+    world = load_pair()
+    time_out_monitors(world, "n2")
+    world.settle()
+    timers.wait_for_watch(world)
+    assert b"fail-count-drbd-web1-vda" in world.nodes["n1"].files.read("/run/kvmha/watch.done")
