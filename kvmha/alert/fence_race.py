@@ -13,11 +13,10 @@ from __future__ import annotations
 import contextlib
 import threading
 from collections.abc import Collection
+from typing import TYPE_CHECKING
 
 from kvmha import system_log
 from kvmha.alert import silent_devices
-from kvmha.cluster.facts import Facts
-from kvmha.cluster.facts.records import FenceDevice
 from kvmha.errors import UserError
 from kvmha.host import SIGKILL, CommandError, Host
 from kvmha.nodes import fencing_request
@@ -27,6 +26,11 @@ from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.linux import processes
 from kvmha.tools.network import network_path, rtnetlink
 from kvmha.tools.pacemaker import crm_mon
+
+# The CIB needs lxml, which a handler finds only after add_libraries.
+if TYPE_CHECKING:
+    from kvmha.cluster.facts import Facts
+    from kvmha.cluster.facts.records import FenceDevice
 
 HEAD_START_S = 180.0
 """From the return of the carrier: a switch may forward only a minute or two later, and an attempt takes up to one."""

@@ -22,7 +22,7 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Mapping
-from typing import NoReturn
+from typing import TYPE_CHECKING, NoReturn
 
 from kvmha import alert
 from kvmha.alert import Alert, boot_loop, transient_standby
@@ -33,8 +33,11 @@ from kvmha.policy import shutdown
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
-from kvmha.tools.pacemaker.cib import Cib
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
+
+# The CIB needs lxml, which a handler finds only after add_libraries.
+if TYPE_CHECKING:
+    from kvmha.tools.pacemaker.cib import Cib
 
 # Pacemaker's variables for a fencing (*Pacemaker Explained*, Alerts). CRM_alert_task has no action there, but
 # "st_notify_fence" (seen with 2.1.5): only the history tells whether it was a reboot.

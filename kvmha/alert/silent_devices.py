@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from kvmha import module_finder
-from kvmha.cluster.facts import Facts
-from kvmha.cluster.facts.records import FenceDevice
 from kvmha.host import CommandTimeout, Host
 from kvmha.tools.network import service_probe
+
+# They need lxml, which a handler finds only after add_libraries.
+if TYPE_CHECKING:
+    from kvmha.cluster.facts import Facts
+    from kvmha.cluster.facts.records import FenceDevice
 
 PORT = 443
 """Any port shows that a device is there. Not its agent's: some power strips have one session only."""

@@ -5,9 +5,14 @@ Every node keeps its own notes, by kvmha cluster watch, as any of them may be th
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from kvmha.host import Host
 from kvmha.tools.corosync import corosync_quorumtool
-from kvmha.tools.pacemaker.cib import Element
+
+# The CIB needs lxml, which a handler finds only after add_libraries.
+if TYPE_CHECKING:
+    from kvmha.tools.pacemaker.cib import Element
 
 FOLDER = "/var/lib/pacemaker/kvmha-standby"
 """An empty file for each node, where hacluster can see it."""

@@ -22,6 +22,16 @@ def test_a_handler_runs_from_a_checkout(checkout, name):
     assert (done.returncode, done.stdout, done.stderr) == (1, b"", b"")
 
 
+def test_each_program_loads_without_the_libraries_of_the_system(checkout):
+    """Each begins with python3 -IS, and finds lxml only after module_finder.add_libraries."""
+    programs = [path.read_text() for folder in ("agents", "handlers") for path in (checkout / folder).iterdir()]
+    lines = [line for text in programs for line in text.splitlines() if line.startswith("from kvmha")]
+    assert any("after_fencing" in line for line in lines)
+    script = "\n".join(["import sys", f"sys.path.insert(0, {str(checkout)!r})", *lines])
+    done = subprocess.run([PYTHON, "-BIS", "-c", script], capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 0, done.stderr
+
+
 @pytest.mark.parametrize("name", HANDLERS)
 def test_an_installed_handler_takes_the_library_of_the_agents(checkout, tmp_path, name):
     copy = shutil.copy(checkout / "handlers" / name, tmp_path)
