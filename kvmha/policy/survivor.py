@@ -16,6 +16,7 @@ from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, ClusterSnapshot, Node, NodeFenceDevice, Resource
 from kvmha.policy.failover import (
     RACE_MARGIN_S,
+    UP_TO_DATE_SCORE,
     WARNING,
     Caution,
     count_only_copies,
@@ -47,6 +48,13 @@ HEADROOM = 1.5
 """How many times as long as usual its own fencing may take and still be over in time: both nodes have more to do in a
 split than when a fence device was asked last. A delay is laid over with so much room, and stays while it is enough
 without it."""
+
+WITHOUT_DATA_S = 40.0
+"""The least delay for a rival that has no current disk at all, and so can take over no guest on DRBD.
+
+It is idle, while the survivor may have to elect itself beside all guests and their handlers. Pacemaker gives a
+fencing a minute.
+"""
 
 AS_NOW = "it would survive a split today as well"
 
@@ -116,7 +124,8 @@ def choose_survivor(snapshot: ClusterSnapshot) -> SurvivorDecision:
     if len(course.devices) > 1:
         # A rival that comes halfway leaves the survivor on one cable, and nothing switches the other on again.
         enough += course.switching_s * (HEADROOM - 1)
-    delays = {} if ahead >= enough else {choice.device: _delay_setting(snapshot, choice, now)}
+    is_enough = ahead >= enough and not _has_all_data(snapshot, choice.node, choice.rival)
+    delays = {} if is_enough else {choice.device: _delay_setting(snapshot, choice, now)}
     why = f"{choice.node} should survive a split ({choice.reasons[0]})"
     if not delays:
         how = f"it will as configured: {choice.rival} is off {ahead:.1f} s before it begins to fence"
@@ -135,6 +144,13 @@ def choose_survivor(snapshot: ClusterSnapshot) -> SurvivorDecision:
 def _is_pair(snapshot: ClusterSnapshot) -> bool:
     settings, _ = quorum_settings(snapshot)
     return len(settings.voters) == 2 and settings.device is None
+
+
+def _has_all_data(snapshot: ClusterSnapshot, node: str, rival: str) -> bool:
+    """Tell whether a node has current disks, and its rival is there and has none."""
+    scores = [each.score or 0 for each in snapshot.replicas if each.node == rival]
+    is_online = any(each.name == rival and each.is_online for each in snapshot.members)
+    return is_online and find_data_holder(snapshot) == node and max(scores, default=0) < UP_TO_DATE_SCORE
 
 
 def find_yielding_node(snapshot: ClusterSnapshot) -> str:
@@ -306,7 +322,8 @@ def _least_delay(snapshot: ClusterSnapshot, node: str, rival: str) -> float:
     if not math.isfinite(lands) or course.first_device is None:
         return 0.0
     other_waits_s = course.begins_s - course.first_device.delay_s
-    return lands - priority_delay(snapshot, (rival,), (node,)) - other_waits_s
+    least = lands - priority_delay(snapshot, (rival,), (node,)) - other_waits_s
+    return max(least, WITHOUT_DATA_S) if _has_all_data(snapshot, node, rival) else least
 
 
 def _needed_delay(snapshot: ClusterSnapshot, node: str, rival: str) -> float:

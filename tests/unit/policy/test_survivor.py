@@ -43,8 +43,11 @@ def pair(*nodes: Node, device: quorum.VotingDevice | None = None, **more) -> Clu
 
 
 def replicas(*scores: int | None) -> tuple[ReplicaScore, ...]:
+    """Return those of a disk with these scores, and of one that is current on both nodes."""
     return tuple(
-        ReplicaScore(disk="r1", resource="d", node=f"n{at}", score=score) for at, score in enumerate(scores, 1)
+        ReplicaScore(disk=disk, resource="d", node=f"n{at}", score=score)
+        for disk, of_disk in (("r1", scores), ("r2", (10000, 10000)))
+        for at, score in enumerate(of_disk, 1)
     )
 
 
@@ -108,6 +111,16 @@ def test_the_other_ones_shot_is_through_before_its_own_begins():
     assert (found.act, found.choice.node, dict(found.delays)) == (CHANGE, "n2", {"fence-n2": "n2:3s"})
     assert failover.predict_failover(applied(FRESH_ON_N2, found), FailureEvent(cut=("n1",))).acting == ("n2",)
     assert choose_survivor(applied(FRESH_ON_N2, found)).act == KEEP
+
+
+@pytest.mark.parametrize("score", [None, 10])
+def test_a_rival_without_any_current_disk_waits_long_whatever_is_configured(score):
+    there = FRESH_ON_N2.replace(nodes=(node("n1"), node("n2", delay=10.0)), replicas=replicas(score, 10000)[:2])
+    found = choose_survivor(there)
+    assert (found.act, dict(found.delays)) == (CHANGE, {"fence-n2": "n2:42s"})
+    written = applied(there, found)
+    assert choose_survivor(written).act == KEEP
+    assert dict(choose_survivor(written.replace(replicas=replicas(10000, 10000))).delays) != dict(found.delays)
 
 
 def test_where_the_configuration_does_it_nothing_is_laid_over_it():
