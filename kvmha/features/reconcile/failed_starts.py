@@ -5,6 +5,7 @@ Invariant: that disturbs nothing that runs.
 
 from __future__ import annotations
 
+from kvmha import FAILED_DISK_PREFIX
 from kvmha.actions.command_frame import claims
 from kvmha.cluster.facts import Facts
 from kvmha.errors import UserError
@@ -23,6 +24,8 @@ TIMEOUT_S = 30.0
 AGAIN_S = 70.0
 """With a turn of the timer before and after it, the next attempt comes within two minutes."""
 
+DEAD_DISK_AGAIN_S = 3600.0
+
 RETRIED = ("start", "monitor", "promote")
 
 
@@ -30,7 +33,11 @@ def retry_starts(context: MigrationContext, facts: Facts, retries: Retries) -> b
     """Do that; tell whether no failure keeps anything from this node. Raises CommandError, OSError."""
     host = context.host
     failed = _list_failed(context.document, context.status, context.here)
-    due = [each for each in failed if retries.is_due(_name_start(each), _find_cause(context, facts, each), AGAIN_S)]
+    due = [
+        each
+        for each in failed
+        if retries.is_due(_name_start(each), _find_cause(context, facts, each), _choose_pause(context, each))
+    ]
     if not due:
         return not failed
     # The look at the causes may have taken long.
@@ -43,6 +50,13 @@ def retry_starts(context: MigrationContext, facts: Facts, retries: Retries) -> b
         if resource in still_failed and resource.id not in claimed and not _would_disturb(context, live, resource.id):
             _retry(context, live, resource, retries)
     return False
+
+
+def _choose_pause(context: MigrationContext, resource: Resource) -> float:
+    """Return the seconds between two attempts: a replica on a dead disk waits for a person, and not for them."""
+    attributes = node_status.transient_attributes(context.document.root).get(context.here, {})
+    has_dead_disk = FAILED_DISK_PREFIX + resource.params.get("drbd_resource", "") in attributes
+    return DEAD_DISK_AGAIN_S if has_dead_disk else AGAIN_S
 
 
 def _name_start(resource: Resource) -> str:
