@@ -1,6 +1,8 @@
 """The seeds with which ./dev soak has found a fault, by the cluster of the walk. test_walk.py repeats them."""
 
 ON_NFS = (
+    731000,
+    731007,
     110872982,
     236393450,
     236393455,

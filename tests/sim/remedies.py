@@ -33,6 +33,9 @@ INVARIANT = "Remedies"
 
 REFUSED = 2
 
+NOTICED_LATE = ("has lost contact with a node", "has shut down, and boots again: no quorum")
+"""What a command says that began before corosync noticed a loss."""
+
 MOST_COMMANDS = 20
 
 REST_S = 40.0
@@ -207,7 +210,7 @@ def type_remedy(world, remedy, printed_on):
         raise HiddenFaultError("the fencing after a split")
     if is_rebooting and (done.rc == 1 or (done.rc and not _is_in_cluster(world.nodes[node]))):
         raise HiddenFaultError("the reboot of its own host")
-    if done.rc == 1 and has_lost_member and "has lost contact with a node" in done.err:
+    if done.rc == 1 and has_lost_member and any(words in done.err for words in NOTICED_LATE):
         raise HiddenFaultError("a death or a split that corosync had not noticed yet")
     without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
     is_alone = world.nodes[node].is_cut_off or not world.nodes[node].has_uplink

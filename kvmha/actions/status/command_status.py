@@ -34,8 +34,9 @@ def find_condition(snapshot: ClusterSnapshot, status: ProtectionStatus) -> str:
     """Return what unfinished work has to wait for. A node that is fenced or drained holds up none."""
     if stopped_resources.is_start_delayed(snapshot):
         return stopped_resources.AFTER_DELAY
-    has_fault = any(point.level != WELL for point in status.points if point.name in NEEDED)
-    if has_fault and all(node.is_usable for node in snapshot.members):
+    faults = {point.name for point in status.points if point.level != WELL and point.name in NEEDED}
+    # Only a node that is online is asked for its libvirt.
+    if "libvirt" in faults or (faults and all(node.is_usable for node in snapshot.members)):
         return "if the nodes' links, storage and libvirt work:"
     if any(point.name == "disks" and point.level == BAD for point in status.points):
         return "if the guest's disks have a current replica:"
