@@ -521,8 +521,8 @@ survivor-by-data-in-trouble:
 survivor-chosen-at-once:
   harm: a host without a disk stays the survivor for a minute
   file: resources/drbd/promotion_score.py
-  text: 'has_fallen = _is_current(before) and not _is_current(value)'
-  instead: 'has_fallen = False'
+  text: 'has_turned = bool(before) and _is_current(before) != _is_current(value)'
+  instead: 'has_turned = False'
   tests:
     - unit/resources/drbd/test_promotion_score.py::test_a_score_that_falls_has_the_survivor_chosen_at_once_and_once
 

@@ -114,8 +114,9 @@ def _write_and_record(agent: Agent, resource: str, value: str, reason: str, *, c
         replica_state.update_words(agent, resource, changes)
     finally:
         agent.host.unlock(lock)
-    has_fallen = _is_current(before) and not _is_current(value)
-    if has_fallen or (before != value and _concerns_quorum_device(agent, value)):
+    # After a rise the long delay has to go: it would slow this node's failover.
+    has_turned = bool(before) and _is_current(before) != _is_current(value)
+    if has_turned or (before != value and _concerns_quorum_device(agent, value)):
         _have_survivor_chosen(agent, resource)
 
 
