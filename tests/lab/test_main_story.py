@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
@@ -49,5 +50,8 @@ def test_a_guest_migrates_and_fails_over_and_the_cluster_comes_to_rest(cluster, 
     invariants.check_bystanders(lab)
     invariants.check_silence(lab, invariants.IDLE_S)
     assert lab.story.processes[BYSTANDER] == process
+    # A handler that crashes after the fencing shows nowhere else.
+    for node in cluster.nodes:
+        assert re.findall(r'.*File "[^"]*kvmha.*', cluster.run(node, "journalctl", "--boot", "--no-pager").out) == []
     guests = json.loads(kvmha(cluster, "status", "--json", ok=(0, 1)).out)["guests"]
     assert [guest["name"] for guest in guests if guest["usual_s"]] == list(cluster.guests), guests
