@@ -67,7 +67,10 @@ def test_the_guest_is_stopped_gets_the_blocks_that_differ_and_starts_again(world
     writes = watch_writes(world)
     done = world.kvmha("n1", RESTORE, rc=0)
     world.settle()
-    assert done.out.startswith("web1: waiting until the cluster has stopped it\nweb1: restoring 1 MiB of vda\n")
+    assert done.out.splitlines()[1:3] == [
+        "web1: waiting until the cluster has stopped it",
+        "web1: restoring 1 MiB of vda",
+    ]
     assert writes == [f"/dev/drbd100 at {LATER}", f"/dev/drbd101 at {LATER}"]
     assert (done.err, is_restored(world), invariants.find_leftovers(world)) == ("", True, [])
     assert "web1: restored to snapshot aa11" in [text for _time, _name, text, _fields in world.nodes["n1"].log]

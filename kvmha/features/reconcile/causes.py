@@ -19,6 +19,7 @@ from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.network import rtnetlink, service_probe
+from kvmha.tools.pacemaker import promotion_constraints
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Resource
 from kvmha.tools.qemu import qemu_process
@@ -33,9 +34,8 @@ def why_no_start(context: MigrationContext, facts: Facts, resource: Resource) ->
         paths = [path for path in fence_trials.fence_paths(facts) if path.device == resource.id]
         return next(iter(_try_paths(context, facts, paths[:1]).values()), "")
     if resource.agent == GUEST_AGENT:
-        return next(_list_lacks(context, facts, context.guest(resource.id), context.here), "") or _why_unwritable(
-            context
-        )
+        lacks = _list_lacks(context, facts, context.guest(resource.id), context.here)
+        return _why_in_doubt(context, resource.id) or next(lacks, "") or _why_unwritable(context)
     if resource.agent == ADDRESS_AGENT:
         return _why_no_address(context, resource.params)
     needed: list[str] = []
@@ -73,6 +73,15 @@ def why_no_fencing(context: MigrationContext, facts: Facts, target: str) -> str:
     levels = (level for level in list_levels(facts, target) if level.find_failing(NODE_LOST) is None)
     is_possible = any(errors.keys().isdisjoint(level.names) for level in levels)
     return "" if is_possible else "; ".join(errors.values()) or "it has no fence device"
+
+
+def _why_in_doubt(context: MigrationContext, guest: str) -> str:
+    """Return the lost node on which a guest may still run, as nothing fences it. The agent refuses such a start."""
+    offline = [node.name for node in context.status.nodes if not node.is_online]
+    if context.status.is_fencing_on or not offline:
+        return ""
+    absent = promotion_constraints.parse_absent_nodes(context.document.text, guest)
+    return next((f"{name} is offline, and fencing is off" for name in offline if name not in absent), "")
 
 
 def _why_no_address(context: MigrationContext, params: Mapping[str, str]) -> str:
