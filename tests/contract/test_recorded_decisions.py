@@ -42,7 +42,15 @@ def test_a_decision_is_shown_with_tags_and_made_again(release, kind, capsys):
     tags = set(re.findall(r'"record": "(.*)"', shown))
     assert tags
     assert tags <= set(decision_tags.PLACES)
-    assert main.main(["replay", "one"], host) == 0, capsys.readouterr()
+    code = main.main(["replay", "one"], host)
+    replayed = capsys.readouterr().out
+    if kind != "survivor":
+        assert code == 0, replayed
+        return
+    # Its rival has no current disk, and now waits longer. Nothing else differs.
+    differences = dict(re.findall(r"answer\.(\S+): (.*)", replayed))
+    assert (code, list(differences)) == (1, ["choice.delay_s", "delays.fence-n2", "said"])
+    assert differences["choice.delay_s"] == "was 19, is 44"
 
 
 def test_no_tag_of_a_stored_decision_is_gone():
