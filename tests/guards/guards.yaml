@@ -650,6 +650,14 @@ promote-is-checked:
   tests:
     - unit/resources/drbd/test_roles.py::TestPromote::test_after_a_crash_of_both_it_is_refused_and_the_score_is_away
 
+refused-promotion-asks-no-drbd:
+  harm: the agent finds that a replica may be stale, and promotes it
+  file: policy/promotion_steps.py
+  text: 'bool(progress.refusal or progress.failure)'
+  instead: 'bool(progress.failure)'
+  tests:
+    - unit/resources/drbd/test_roles.py::TestPromote::test_after_a_crash_of_both_it_is_refused_and_the_score_is_away
+
 requested-fencing-needs-quorum:
   harm: a minority switches off the nodes of the majority
   file: nodes/fencing_request.py
@@ -3195,8 +3203,8 @@ stop-after-migration-hidden:
 
 lone-promotion-allows-one-primary:
   harm: a source that was lost early in a migration returns to a split brain that is none
-  file: resources/drbd/promote.py
-  text: 'and any(not peer.agrees for peer in state.replica.peers)'
+  file: policy/promotion_steps.py
+  text: 'and any(not peer.agrees for peer in replica.peers)'
   instead: 'and False'
   tests:
     - unit/resources/drbd/test_held_role.py::test_a_promotion_without_the_peer_takes_back_a_permission_for_two

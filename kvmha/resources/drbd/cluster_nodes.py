@@ -119,12 +119,6 @@ def nodes_in_status(
     )
 
 
-def awaits_fencing(replica: Replica, nodes: tuple[NodeView, ...] | None) -> bool:
-    """Tell whether the cluster has lost one of the replica's peers, and has not fenced it yet."""
-    views = (find_node_view(peer.name, nodes) for peer in replica.peers)
-    return any(view is not None and view.is_unclean and not view.is_online for view in views)
-
-
 def score_names(agent: Agent, resource: str) -> tuple[str, ...]:
     """Return the attributes that hold a promotion score: of a plain clone, and of a promotable one."""
     return (f"{PROMOTION_SCORE_PREFIX}{resource}", f"master-{agent.env.instance.partition(':')[0]}")

@@ -26,6 +26,7 @@ from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.dual_primary_rules import SOURCE, TARGET, has_promoted_peer
 from kvmha.policy.peer_data import is_left_behind
+from kvmha.policy.promotion_steps import PromotionProgress
 from kvmha.resources.drbd import (
     cluster_nodes,
     demote,
@@ -133,13 +134,13 @@ class HeldRole(Agent):
 
     def check(self) -> None:
         """Raise as ``promote`` would for a peer that may have newer data, and change nothing."""
-        promote.promote_replica(self, is_trial=True)
+        promote.Promotion(self, PromotionProgress()).wait_until_allowed()
 
     def promote(self) -> None:
         """Promote the replica, under its lock. A command on a peer gets half of the time to let go of it."""
         held_mark.write(self.host, self.resource)
         dual_primary.close(self, now=True)
-        replica: Replica | None = promote.promote_replica(self, peer_patience=self.time_left() / 2).replica
+        replica: Replica | None = promote.promote_replica(self, patience_s=self.time_left() / 2).replica
         self._publish()
         # A migration may have left both nodes promoted, and DRBD then refuses nothing.
         for _ in self.host.poll(self.time_left() / 2, POLL):
@@ -203,14 +204,13 @@ class HeldRole(Agent):
         held_mark.write(self.host, self.resource)
         # First: if the two lose each other from now on, the source has to know that this node may write.
         held_mark.publish(self, self.resource)
-        self.promote_beside(source)
+        self.promote_beside_source()
 
-    def promote_beside(self, node: str) -> None:
+    def promote_beside_source(self) -> None:
         """Allow two primaries, and promote the replica beside the source of a migration."""
-        source = dual_primary.open_for_source(self, node)
+        source = dual_primary.open_for_source(self, self.env.migrate_source)
         try:
-            # A monitor that started a moment earlier, on either node, may revoke what was allowed just now.
-            promote.promote_replica(self, beside=source, allow=lambda: dual_primary.open_for_source(self, node))
+            promote.promote_replica(self, source=source)
         except OcfError:
             dual_primary.close(self, now=True)
             raise

@@ -8,94 +8,119 @@ from kvmha.host import CommandFailed, Completed
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy import promotion
-from kvmha.policy.replica import PRIMARY, Replica
-from kvmha.resources.drbd import cluster_nodes, peer_notice, promotion_score, replica_state
+from kvmha.policy import promotion_steps as steps
+from kvmha.policy.promotion_steps import PromotionProgress
+from kvmha.resources.drbd import dual_primary, peer_notice, promotion_score, replica_state
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from typing import Any
 
     from kvmha.ocf.agent import Agent
+    from kvmha.policy.promotion_steps import PromotionAct
+    from kvmha.policy.replica import Replica
     from kvmha.resources.drbd.replica_state import ReplicaState
 
 RETRY_INTERVAL = 0.2
 """Seconds between two attempts."""
 
-FENCING_POLL = 1.0
-"""Seconds more while a lost peer is not fenced yet."""
-
-REFUSAL_LIMIT = 10.0
-"""Seconds in which a reason against the promotion may go away: the cluster's view of a node is some moments old, and a
-connection may just be coming up."""
-
 RESERVE = 3.0
 """Seconds kept at the end for the recorded peer data and the score."""
 
 
-def promote_replica(
-    agent: Agent,
-    *,
-    beside: str = "",
-    allow: Callable[[], object] | None = None,
-    peer_patience: float = 0.0,
-    is_trial: bool = False,
-) -> ReplicaState:
+def promote_replica(agent: Agent, *, source: str = "", patience_s: float = 0.0) -> ReplicaState:
     """Promote the replica, and return its state. Raises OcfError with the reason if that is refused or fails.
 
-    ``peer_patience`` is how long a connected peer that is promoted may take to be demoted. A trial ends before DRBD is
-    asked.
+    For ``source`` and ``patience_s`` see PromotionProgress.
     """
-    resource = replica_state.resource_name(agent)
-    started_at = agent.host.now()
-    is_single_primary = bool(beside)
-    reason = ""
-    while True:
-        state = replica_state.gather_state(agent, resource, asks_cluster=True)
-        if state is None:
-            raise OcfError(codes.NOT_RUNNING, f"{resource}: cannot promote: the resource is down")
-        # 8.4 calls a resource promoted as soon as one of its devices is.
-        if state.replica.is_promoted and not reason:
-            break
-        if not is_single_primary and _promoted_peers(state.replica):
-            is_single_primary = forbid_two_primaries(agent, resource)
-        tried_at = agent.host.now()
-        refusal = promotion_error(agent, state, beside)
-        if is_trial and not refusal:
-            return state
-        if not refusal and not is_single_primary and any(not peer.agrees for peer in state.replica.peers):
-            # The peer returns without that permission, and would not connect. No failover fails for it.
+    attempt = Promotion(agent, PromotionProgress(source=source, patience_s=patience_s))
+    while (act := attempt.wait_until_allowed()) != steps.DONE:
+        attempt.ask_drbd(act)
+    return attempt.state
+
+
+class Promotion:
+    """Carries out the acts of the table in policy.promotion_steps."""
+
+    def __init__(self, agent: Agent, progress: PromotionProgress) -> None:
+        self._agent = agent
+        self._resource = replica_state.resource_name(agent)
+        self._progress = progress
+        self._started_at = agent.host.now()
+        self.state = self._look()
+
+    def wait_until_allowed(self) -> PromotionAct:
+        """Carry out all acts before DRBD is asked; return PROMOTE, PROMOTE_ALONE, or DONE for a promoted replica."""
+        agent = self._agent
+        while True:
+            state = self.state
+            act = steps.decide_promotion(
+                state.replica, state.nodes, self._progress, time_left_s=agent.time_left(RESERVE)
+            )
+            if act == steps.FORBID_TWO:
+                self._forbid_two()
+            elif act == steps.AWAIT_FENCING:
+                self._started_at = agent.host.now()
+                self._retry_after(steps.FENCING_POLL_S + RETRY_INTERVAL)
+            elif act == steps.RETRY:
+                self._retry_after(RETRY_INTERVAL)
+            elif act == steps.GIVE_UP:
+                reason = self._progress.refusal or self._progress.failure
+                # With an outdated score the cluster would retry at once.
+                promotion_score.update_score(agent, self._resource, state)
+                _record_refusal(agent, state, reason)
+                raise OcfError(codes.ERR_GENERIC, f"{self._resource}: cannot promote: {reason}")
+            else:
+                break
+        if act == steps.DONE:
+            if state.trouble:
+                agent.report.log(f"{self._resource}: {state.trouble}", warning=True)
+            promotion_score.update_score(agent, self._resource, peer_notice.update_notice(agent, self._resource, state))
+        return act
+
+    def ask_drbd(self, act: PromotionAct) -> None:
+        """Carry out PROMOTE or PROMOTE_ALONE."""
+        if act == steps.PROMOTE_ALONE:
+            # No failover fails for it.
             with contextlib.suppress(CommandFailed):
-                is_single_primary = forbid_two_primaries(agent, resource)
-        reason = refusal or _try_promote(agent, state, beside)
-        if not reason:
-            continue
-        # In an attempt of many seconds DRBD may have lost its peer, and learned that it is off: the next one succeeds.
-        limit = max(REFUSAL_LIMIT, peer_patience if _promoted_peers(state.replica) else 0.0)
-        if refusal and cluster_nodes.awaits_fencing(state.replica, state.nodes):
-            # It is requested beside this action.
-            started_at = agent.host.now()
-            agent.host.sleep(min(FENCING_POLL, agent.time_left(RESERVE)))
-        if tried_at - started_at >= limit or not agent.time_left(RESERVE):
-            # With an outdated score the cluster would retry at once.
-            promotion_score.update_score(agent, resource, state)
-            _record_refusal(agent, state, reason)
-            raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot promote: {reason}")
-        agent.host.sleep(RETRY_INTERVAL)
-        if allow is not None and commands.TOO_MANY_PRIMARIES in reason:
-            allow()
-    if state.trouble:
-        agent.report.log(f"{resource}: {state.trouble}", warning=True)
-    promotion_score.update_score(agent, resource, peer_notice.update_notice(agent, resource, state))
-    return state
+                self._forbid_two()
+        if failure := _try_promote(self._agent, self.state, self._progress.source):
+            self._progress = self._progress.replace(failure=failure)
+        else:
+            self.state = self._look()
+
+    def _look(self) -> ReplicaState:
+        """Return the replica's state, and note what speaks against its promotion."""
+        state = replica_state.gather_state(self._agent, self._resource, asks_cluster=True)
+        if state is None:
+            raise OcfError(codes.NOT_RUNNING, f"{self._resource}: cannot promote: the resource is down")
+        before = self._progress
+        self._progress = before.replace(
+            refusal=promotion_error(self._agent, state, before.source) or "",
+            failure="",
+            is_retry=bool(before.refusal or before.failure),
+            waited_s=self._agent.host.now() - self._started_at,
+        )
+        return state
+
+    def _retry_after(self, seconds: float) -> None:
+        self._agent.host.sleep(seconds)
+        if self._progress.source and commands.TOO_MANY_PRIMARIES in self._progress.failure:
+            # A monitor that started a moment earlier, on either node, may have revoked what was allowed just now.
+            dual_primary.open_for_source(self._agent, self._agent.env.migrate_source)
+        self.state = self._look()
+
+    def _forbid_two(self) -> None:
+        forbid_two_primaries(self._agent, self._resource)
+        self._progress = self._progress.replace(has_forbidden_two=True)
 
 
-def promotion_error(agent: Agent, state: ReplicaState, beside: str = "") -> str | None:
-    """Return why the replica must not be promoted now, or None."""
-    others = [name for name in _promoted_peers(state.replica) if name != beside]
-    if beside and others:
+def promotion_error(agent: Agent, state: ReplicaState, source: str = "") -> str | None:
+    """Return why the replica must not be promoted now, or None; a guest migrates here from the peer ``source``."""
+    others = steps.list_promoted_peers(state.replica, beside=source)
+    if source and others:
         return f"{others[0]} is promoted as well"
     if not agent.values.get("stale_data_guard", True):
         return None
@@ -105,13 +130,8 @@ def promotion_error(agent: Agent, state: ReplicaState, beside: str = "") -> str 
     return promotion.why_not_promote(state.replica, state.known, state.nodes, has_quorum=has_quorum)
 
 
-def _promoted_peers(replica: Replica) -> list[str]:
-    """Return the peers that are promoted, as far as DRBD knows."""
-    return [peer.name for peer in replica.peers if peer.role == PRIMARY and peer.agrees]
-
-
-def forbid_two_primaries(agent: Agent, resource: str) -> bool:
-    """Allow one primary only, and return true: an interrupted migration may have left the permission for two.
+def forbid_two_primaries(agent: Agent, resource: str) -> None:
+    """Allow one primary only: an interrupted migration may have left the permission for two.
 
     The source of a migration gives it to both nodes, and only a node that acts in the migration has a mark of it.
     """
@@ -121,7 +141,6 @@ def forbid_two_primaries(agent: Agent, resource: str) -> bool:
         argv = commands.two_primaries_argv(resource, allowed=False, configuration=conf)
         agent.host.run(*argv, timeout=agent.time_left(RESERVE) + 0.2)
         agent.report.log(f"{resource}: one primary allowed again")
-    return True
 
 
 def _record_refusal(agent: Agent, state: ReplicaState, reason: str) -> None:
@@ -150,11 +169,11 @@ def _record_refusal(agent: Agent, state: ReplicaState, reason: str) -> None:
     )
 
 
-def _try_promote(agent: Agent, state: ReplicaState, beside: str) -> str:
+def _try_promote(agent: Agent, state: ReplicaState, source: str) -> str:
     """Try to promote once; return the error if a retry may help. Raises OcfError if it cannot."""
     failure = _set_primary(agent, state.replica)
     lacks_data = failure is not None and failure.rc == commands.NO_CURRENT_DATA
-    if lacks_data and state.known.accepted and _is_still_accepted(agent, beside):
+    if lacks_data and state.known.accepted and _is_still_accepted(agent, source):
         agent.report.log(f"{state.replica.resource}: promoting by force, as an administrator decided", warning=True)
         failure = _set_primary(agent, state.replica, force=True)
     if failure is None:
@@ -163,7 +182,7 @@ def _try_promote(agent: Agent, state: ReplicaState, beside: str) -> str:
     if failure.rc == commands.NO_CURRENT_DATA:
         promotion_score.update_score(agent, state.replica.resource, state)
         raise OcfError(codes.ERR_GENERIC, f"{state.replica.resource}: cannot promote: {message}")
-    promoted = [name for name in _promoted_peers(state.replica) if name != beside]
+    promoted = steps.list_promoted_peers(state.replica, beside=source)
     if promoted:
         # DRBD has checked that the peer is alive.
         return f"{promoted[0]} is promoted and answers: {message}"
@@ -180,7 +199,7 @@ def _set_primary(agent: Agent, replica: Replica, *, force: bool = False) -> Comp
     return None
 
 
-def _is_still_accepted(agent: Agent, beside: str) -> bool:
+def _is_still_accepted(agent: Agent, source: str) -> bool:
     """Check again before force is used: DRBD has called its handler, and a peer may have come back meanwhile."""
     state = replica_state.gather_state(agent, replica_state.resource_name(agent), asks_cluster=True)
-    return state is not None and bool(state.known.accepted) and promotion_error(agent, state, beside) is None
+    return state is not None and bool(state.known.accepted) and promotion_error(agent, state, source) is None

@@ -6,6 +6,7 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.ocf.agent import OcfError
+from kvmha.ocf.env import OcfEnv
 from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.policy.replica import dual_primary_mark
 from kvmha.resources.drbd import dual_primary, held_mark
@@ -84,7 +85,7 @@ def allow(host: FakeHost) -> None:
 
 def promote(host: FakeHost) -> None:
     """Be the target of a migration from n2."""
-    HeldRole(host, "r1").promote_beside("n2")
+    HeldRole(host, "r1", OcfEnv(action="start", instance="r1", migrate_source="n2")).promote_beside_source()
 
 
 def release(host: FakeHost) -> None:
