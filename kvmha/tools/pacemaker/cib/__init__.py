@@ -45,6 +45,12 @@ from kvmha.tools.pacemaker.cib.records import (
 )
 from kvmha.tools.pacemaker.times import operation_timeout_ms, parse_interval_ms, parse_timeout_ms
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import TypeVar
+
+    Result = TypeVar("Result")
+
 __all__ = [
     "Alert",
     "Cib",
@@ -209,20 +215,21 @@ def parse_resource(element: Element) -> Resource:
     return Reader(element.getroottree().getroot(), _format_element).resource(element, "")
 
 
-def apply_edit(host: Host, edit: Callable[[Element], object], *, timeout: float = 60.0) -> None:
+def apply_edit(host: Host, edit: Callable[[Element], Result], *, timeout: float = 60.0) -> Result:
     """Change the live configuration in one transaction: ``edit`` is given the root, and changes it in place.
 
     What others write at the same time is never overwritten: a patch fits one version only, and when that has passed,
-    ``edit`` is given the next. Waits while this node joins the cluster. Raises CommandError, and what ``edit`` raises.
+    ``edit`` is given the next. Waits while this node joins the cluster. Returns what ``edit`` has returned last.
+    Raises CommandError, and what ``edit`` raises.
     """
     until = host.now() + timeout
     while True:
         before = load(query_joined(host, timeout=timeout))
         root = before.copy_tree()
         version = {attribute: root.get(attribute) for attribute in VERSION_ATTRIBUTES}
-        edit(root)
+        result = edit(root)
         if format_tree(root) == format_tree(before.root):
-            return
+            return result
         _refuse_truncated_text(root)
         if _clear_probe_copies(host, before, root):
             continue
@@ -234,7 +241,7 @@ def apply_edit(host: Host, edit: Callable[[Element], object], *, timeout: float 
         try:
             host.run(PROGRAM, "--patch", "--xml-pipe", given=patch, timeout=timeout)
             running_command.note_change()
-            return
+            return result
         except CommandFailed:
             now = query_document(host, timeout=timeout).root
             if all(now.get(attribute) == version[attribute] for attribute in VERSION_ATTRIBUTES) or host.now() > until:
