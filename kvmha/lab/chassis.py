@@ -16,7 +16,7 @@ import time
 from kvmha.host import CommandError, Host
 from kvmha.lab import power
 from kvmha.lab.plan import LabError, LabPlan
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 STATES = {("power", "0"): "off", ("power", "1"): "on", ("reset", "1"): "cycle"}
 

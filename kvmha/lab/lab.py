@@ -53,7 +53,7 @@ from kvmha.lab.plan import (
 )
 from kvmha.record import plain
 from kvmha.remedy import advise
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.qemu import qemu_process
 
 LOCK_TIMEOUT_S = 5.0

@@ -12,7 +12,7 @@ import sys
 from kvmha.host import CommandError, Host
 from kvmha.lab import mains, power
 from kvmha.lab.plan import OUTLETS, LabError, LabPlan
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 TABLE = ".1.3.6.1.4.1.318.1.1.4.4.2.1"
 CONTROL = f"{TABLE}.3"

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.record import Record
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 
 class NodeReadiness(Record):

@@ -10,7 +10,7 @@ import json
 
 from kvmha.policy.units import CLOCK_AHEAD_S
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

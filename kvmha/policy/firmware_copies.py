@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 
 from kvmha.record import Record
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

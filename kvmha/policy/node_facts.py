@@ -196,7 +196,7 @@ def parse_node_facts(values: Mapping[str, Any]) -> NodeFacts:
     Raises WrongJson, a ValueError.
     """
     # Agents load these records, and never the decoder.
-    from kvmha.stored_json import from_plain
+    from kvmha.store.decoding import from_plain
 
     facts = from_plain(NodeFacts, values)
     told = values.get("definitions") or ()

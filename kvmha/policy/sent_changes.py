@@ -16,7 +16,7 @@ from kvmha.policy.disk_pieces import count_pieces, piece_size, touched_pieces
 from kvmha.policy.pulled_backups import backup_error
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 PREFIX = "kvmha-changes-1 "
 """What each line begins with; it has the version of the format."""

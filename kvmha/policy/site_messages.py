@@ -11,7 +11,7 @@ from typing import TypeVar
 from kvmha.policy.site_switch import Absence, Taken
 from kvmha.record import Record, plain
 from kvmha.remedy import Remedy
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 R = TypeVar("R", bound=Record)
 

@@ -6,7 +6,7 @@ import json
 
 from kvmha.policy.site import Pull, Replica, SiteState
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from typing import Final, Literal
 from kvmha.policy.formats import format_count, format_duration
 from kvmha.policy.package_updates import PackageUpdate
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 # The phases of a node. It is empty while packages are installed and while it reboots; then its guests return.
 UpdatePhase = Literal["waiting", "draining", "installing", "rebooting", "returning", "done"]

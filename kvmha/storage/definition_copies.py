@@ -18,7 +18,7 @@ from xml.etree import ElementTree
 
 from kvmha.host import CommandError
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import attrd_updater, guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 

@@ -208,7 +208,7 @@ def _format(marks: Sequence[LeftDisk]) -> str:
 
 
 def _parse(text: str) -> list[LeftDisk]:
-    from kvmha.stored_json import from_plain
+    from kvmha.store.decoding import from_plain
 
     try:
         stored = json.loads(text)

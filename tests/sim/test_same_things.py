@@ -13,7 +13,7 @@ import pytest
 from kvmha.cli.remedy_commands import list_commands
 from kvmha.policy import disk_places
 from kvmha.policy.protection import ProtectionPoint
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.qemu import qemu_img
 from tests.sim import clusters, invariants
 from tests.sim.files import Folder, Link

@@ -33,13 +33,17 @@ FEATURES = {
     "features.update",
     "lab",
 }
+# The part of the store that needs no foreign program, so that tools and decisions can use it.
+STORE_CORE = ("kvmha.store.decoding", "kvmha.store.row", "kvmha.store.file_row", "kvmha.store.files")
 FLOORS = (
     {"record", "dates", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
     {"remedy"},
     {"errors", "package_names"},
-    {"host", "stored_json", "data_files"},
+    {"host", "data_files"},
+    {"store.core"},
     {"policy"},
     {"tools"},
+    {"store"},
     {"trace"},
     {"ocf"},
     {"nodes", "storage", "installation"},
@@ -62,7 +66,7 @@ FLOORS = (
     {"__main__"},
 )
 MAY_IMPORT = {name: set().union(*FLOORS[:number]) for number, floor in enumerate(FLOORS) for name in floor}
-MAY_IMPORT["policy"] = {"record", "remedy", "stored_json"}
+MAY_IMPORT["policy"] = {"record", "remedy", "store.core"}
 MAY_IMPORT["ocf"] -= {"tools"}
 MAY_IMPORT["resources"] -= {name for name in MAY_IMPORT if name.startswith("cluster.")}
 
@@ -192,6 +196,8 @@ HOLD_DRBD = ("kvmha.resources.virtual_domain.drbd_disks", "kvmha.resources.virtu
 
 
 def room(module: str) -> str:
+    if module in STORE_CORE:
+        return "store.core"
     parts = module.split(".")[1:]
     return ".".join(parts[: 2 if parts and parts[0] in BANDS else 1])
 
@@ -291,7 +297,7 @@ def test_features_use_the_verbs_that_are_listed_and_not_each_other_in_turn(check
 def test_the_folders_are_few_and_each_says_what_belongs_there(checkout: Path) -> None:
     trees = modules(checkout / "kvmha")
     folders = {f"kvmha.{path.parent.name}" for path in checkout.glob("kvmha/*/__init__.py")}
-    assert len(folders) <= 14
+    assert len(folders) <= 15
     for band in BANDS:
         folders |= {f"kvmha.{band}.{path.parent.name}" for path in checkout.glob(f"kvmha/{band}/*/__init__.py")}
     assert [name for name in sorted(folders) if len((ast.get_docstring(trees[name]) or "").splitlines()) < 3] == []

@@ -11,7 +11,7 @@ from kvmha.host import CommandError
 from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.record import plain
 from kvmha.remedy import SHELL, Advice, Remedy, advise, advise_step, join, printed_remedies, remedies_of
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 STOP = advise("kvmha guest stop web1", "stops it", node="n2")
 VALUE = Remedy(words=("kvmha", "guest", "stop", "web1"), node="n2", reason="stops it")

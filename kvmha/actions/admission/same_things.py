@@ -14,7 +14,7 @@ from kvmha.policy import disk_places
 from kvmha.record import Record, plain
 from kvmha.remedy import about
 from kvmha.storage.places import read_places
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks

@@ -21,7 +21,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.claims import STOP, Claim, describe, is_rival, makes_way
 from kvmha.record import plain
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import attrd_updater
 
 ATTRIBUTE = "kvmha-claims"

@@ -17,7 +17,7 @@ from kvmha.policy.claims import Claim
 from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.record import Record
 from kvmha.remedy import advise, join
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import cib
 
 

@@ -16,7 +16,7 @@ from typing import Final, Literal
 
 from kvmha.host import Host
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 FOLDER = "/var/lib/kvmha/tasks"
 LOCKS = "/run/kvmha/tasks"

@@ -15,7 +15,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.host import Host
 from kvmha.record import Record, plain
 from kvmha.remedy import about, advise
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
 

@@ -20,7 +20,7 @@ from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker.cib import Cib
 
 AT_NODE = ("kvmha", "image", "at-node")

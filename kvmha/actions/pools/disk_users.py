@@ -17,7 +17,7 @@ from kvmha.policy.pool_users import DiskUsers, NodeUsers
 from kvmha.policy.pools import KEPT_S, PoolDisk
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.storage.exclusive_use import read_claims, with_aliases
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.pacemaker.cib import Cib, Document, guest_definitions, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError

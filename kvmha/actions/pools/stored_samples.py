@@ -14,7 +14,7 @@ from kvmha.policy.pool_growth import Point
 from kvmha.policy.pool_state import PoolSample, PoolState
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import Pool

@@ -24,7 +24,7 @@ from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.resources.drbd import peer_data_store, split_brain_mark
 from kvmha.resources.drbd.local_replica import LocalReplica
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 

@@ -9,7 +9,7 @@ from kvmha.host import CommandError, CommandFailed
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.split_brain import SplitReplica
 from kvmha.resources.drbd.local_replica import LocalReplica
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 QUERY_TIMEOUT_S = 20.0
 """Seconds for a peer to answer: it may be busy booting."""

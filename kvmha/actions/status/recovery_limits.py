@@ -14,7 +14,7 @@ from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_seconds
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.recovery_objectives import LastVerdict, MeasuredRecovery, RecoveryObjective
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import cib
 
 ALERT_TIMEOUT_S = 30.0

@@ -17,7 +17,7 @@ from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.record import plain
 from kvmha.remedy import about, advise
-from kvmha.stored_json import WrongJson, from_plain
+from kvmha.store.decoding import WrongJson, from_plain
 
 FOLDER = "/var/lib/kvmha/drills"
 

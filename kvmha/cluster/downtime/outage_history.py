@@ -18,7 +18,7 @@ from kvmha.policy import action_times
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.recovery_objectives import MeasuredRecovery
 from kvmha.record import Record, plain
-from kvmha.stored_json import WrongJson, from_plain
+from kvmha.store.decoding import WrongJson, from_plain
 from kvmha.tools.systemd import cluster_log
 from kvmha.tools.systemd.cluster_log import ClusterEvent
 

@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote
 from kvmha.host import Host
 from kvmha.policy.host_facts import GuestBridge
 from kvmha.record import plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
 from kvmha.tools.pacemaker import attrd_updater

@@ -15,7 +15,7 @@ from kvmha.cluster.state.node_report import query_reports
 from kvmha.host import CommandError, Host
 from kvmha.policy.processors import NodeProcessor
 from kvmha.record import plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.libvirt.processors import ProcessorQueries
 

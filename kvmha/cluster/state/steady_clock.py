@@ -12,7 +12,7 @@ import json
 
 from kvmha.host import Host
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import node_clocks
 
 FILE = "/var/lib/kvmha/clock.json"

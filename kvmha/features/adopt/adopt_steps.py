@@ -25,7 +25,7 @@ from kvmha.host import CommandError, Host
 from kvmha.record import Record, plain
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.resources.virtual_domain.guest_name import DOUBT
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status
 

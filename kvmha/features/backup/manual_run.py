@@ -20,7 +20,7 @@ from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import backup_plan, sent_changes
 from kvmha.policy.claims import READ
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 """What each error of the command line begins with."""
 

@@ -33,7 +33,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
 from kvmha.remedy import about, advise
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks

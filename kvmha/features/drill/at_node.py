@@ -12,7 +12,7 @@ from kvmha.features.drill import faults
 from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.policy.claims import READ
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 
 def describe_readiness(host: Host) -> dict[str, object]:

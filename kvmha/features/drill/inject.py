@@ -11,7 +11,7 @@ from kvmha.cluster.state import fence_trials
 from kvmha.features.drill import faults
 from kvmha.host import CommandError, CommandFailed, Completed
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 if TYPE_CHECKING:
     from kvmha.features.drill.context import DrillContext, DrillInputs

@@ -13,7 +13,7 @@ from kvmha.host import Host
 from kvmha.policy.formats import format_duration
 from kvmha.record import Record, plain
 from kvmha.remedy import about, advise
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 FOLDER = "/run/kvmha/consoles"
 FORMAT = 1

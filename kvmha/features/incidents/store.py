@@ -15,7 +15,7 @@ from kvmha.policy.protection import ProtectionPoint
 from kvmha.policy.protection.records import Level
 from kvmha.record import MESSAGE_AS_SAID, Record, plain
 from kvmha.remedy import about, advise
-from kvmha.stored_json import WrongJson, from_plain
+from kvmha.store.decoding import WrongJson, from_plain
 
 if TYPE_CHECKING:
     from kvmha.host import Host

@@ -37,7 +37,7 @@ from kvmha.policy.guest_performance import PerformanceCounters, measure_performa
 from kvmha.policy.migration_preflight import BACKUP
 from kvmha.record import plain
 from kvmha.remedy import about, advise, join, with_remedy, without_subject
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status, own_properties

@@ -23,7 +23,7 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.policy.shutdown import ATTRIBUTE, Wave, can_drain, predict_seconds, stop_waves
 from kvmha.record import Record, plain
 from kvmha.remedy import about
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon

@@ -20,7 +20,7 @@ from kvmha.firmware import copies
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 FOLDER = "/var/lib/kvmha/site/replicas"
 SUFFIX = ".tar.gz"

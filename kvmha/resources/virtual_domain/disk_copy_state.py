@@ -41,7 +41,7 @@ def read(host: Host, resource: str) -> DiskCopyState | None:
     try:
         values = json.loads(host.read(_path(resource)))
         # Only now: most starts find no file.
-        from kvmha.stored_json import from_plain
+        from kvmha.store.decoding import from_plain
 
         return from_plain(DiskCopyState, values)
     except (OSError, ValueError):

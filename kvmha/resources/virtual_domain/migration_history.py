@@ -52,7 +52,7 @@ def parse(text: str) -> tuple[PastMigration, ...]:
     """Return the migrations in a JSON text; none if it cannot be parsed."""
     import json
 
-    from kvmha.stored_json import from_plain
+    from kvmha.store.decoding import from_plain
 
     try:
         return tuple(from_plain(PastMigration, entry) for entry in json.loads(text or "[]"))

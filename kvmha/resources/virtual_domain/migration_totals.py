@@ -48,7 +48,7 @@ def read(host: Host, resource: str) -> MigrationTotals:
     """Return the totals of a resource; zeros if there is no file, or none that can be parsed."""
     import json
 
-    from kvmha.stored_json import from_plain
+    from kvmha.store.decoding import from_plain
 
     try:
         totals = from_plain(MigrationTotals, json.loads(host.read(_path(resource))))

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 
 from kvmha.host import Host
 from kvmha.record import Record, plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import attrd_updater
 
 ATTRIBUTE = "kvmha-clock"

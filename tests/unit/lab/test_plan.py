@@ -14,7 +14,7 @@ from kvmha.lab.host_requirements import is_mount_point, memory_error, missing_co
 from kvmha.lab.overlay import render_hosts
 from kvmha.lab.plan import LabError, LabPlan, make_plan, name_error
 from kvmha.record import plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 
 @pytest.mark.parametrize("name", ["lab", "a", "test-4711", "a-b-c", "x" * 20, "a-n"])

@@ -13,7 +13,7 @@ from kvmha.policy.pools import FULL_PERCENT, PoolDisk, PoolUse
 from kvmha.policy.units import DAY_S
 from kvmha.record import plain
 from kvmha.remedy import advise
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 
 NOW = 1_800_000_000
 DISK = PoolDisk(name="web1-vda", id="1", pool="fast", kind="drbd", size=140, guest="web1", target="vda")

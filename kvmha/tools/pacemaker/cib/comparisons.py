@@ -7,7 +7,7 @@ import json
 
 from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.record import plain
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties, pool_disks
 

@@ -9,7 +9,7 @@ from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import plain
 from kvmha.remedy import about
-from kvmha.stored_json import from_plain
+from kvmha.store.decoding import from_plain
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, own_properties
 

@@ -12,7 +12,7 @@ from kvmha.cluster.state import cluster, missing_files, node_facts, secret_files
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.policy.node_facts import NodeFacts, Watchdog, parse_node_facts
 from kvmha.record import plain
-from kvmha.stored_json import WrongJson
+from kvmha.store.decoding import WrongJson
 from kvmha.tools.corosync import corosync_cmapctl, corosync_conf, corosync_quorumtool
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.fencing import sbd

@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kvmha.record import MESSAGE_AS_SAID, Record, plain
-from kvmha.stored_json import SIMPLE_TYPES, WrongJson, from_plain
+from kvmha.store.decoding import SIMPLE_TYPES, WrongJson, from_plain
 
 if TYPE_CHECKING:
     from kvmha.policy.replica import DiskState

@@ -96,7 +96,7 @@ def _make_decoder(annotation: ast.expr, names: Mapping[str, Any], subject: str) 
 def _is_state(annotation: ast.expr, names: Mapping[str, Any]) -> bool:
     """Tell whether a type is a ``Literal`` or a name for one. Most such names exist for the type checker alone.
 
-    So a module must import the records in its fields at run time; tests/unit/test_stored_json.py holds that.
+    So a module must import the records in its fields at run time; tests/unit/store/test_decoding.py holds that.
     """
     if isinstance(annotation, ast.Subscript):
         return ast.unparse(annotation.value) == "Literal"
