@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 EMPTY: Final = "empty"
 REFUSE: Final = "refuse"
 
+TEXT: Final = "text"
+
 COMPACT: Final = {"separators": (",", ":")}
 
 
@@ -37,7 +39,7 @@ class Row(Record):
     content: str
     """What it holds, for the manual."""
     record: str = ""
-    """The name of its record's class, or the type of its JSON; empty for what is no JSON."""
+    """The name of its record's class, "dict" or "list" for other JSON, or TEXT; empty if it has no form of kvmha's."""
     format: int = 0
     """The number that is stored with it; 0 for none. Raise it if an earlier kvmha would misread the new form."""
     format_key: str = "format"

@@ -9,13 +9,13 @@ from __future__ import annotations
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.record import Record
+from kvmha.store.files import DISK_COPIES
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.resources.virtual_domain import VirtualDomain
 
-FOLDER = "/var/lib/kvmha/set-aside"
 
 CIB_LIMIT = 10.0
 """Seconds to read the cluster's configuration."""
@@ -36,30 +36,17 @@ class DiskCopyState(Record):
 
 def read(host: Host, resource: str) -> DiskCopyState | None:
     """Return the state of a guest's migration; None if there is none, or none that can be read."""
-    import json
-
-    try:
-        values = json.loads(host.read(_path(resource)))
-        # Only now: most starts find no file.
-        from kvmha.store.decoding import from_plain
-
-        return from_plain(DiskCopyState, values)
-    except (OSError, ValueError):
-        return None
+    return DISK_COPIES.entry(resource).read(host, DiskCopyState)
 
 
 def write(host: Host, resource: str, state: DiskCopyState) -> None:
     """Write the state to the disk. Raises OSError."""
-    import json
-
-    from kvmha.record import plain
-
-    host.write(_path(resource), json.dumps(plain(state)) + "\n")
+    DISK_COPIES.entry(resource).write(host, state)
 
 
 def forget(host: Host, resource: str) -> None:
     """Remove the state. Raises OSError."""
-    host.remove(_path(resource))
+    DISK_COPIES.entry(resource).remove(host)
 
 
 def restore_disk_names(host: Host, state: DiskCopyState) -> tuple[str, ...]:
@@ -81,7 +68,7 @@ def restore_before_start(agent: VirtualDomain) -> None:
     The cluster does so by itself when the constraint that holds the guest has run out (moves.hold).
     """
     resource = agent.env.instance.partition(":")[0]
-    if not agent.host.exists(_path(resource)):
+    if not DISK_COPIES.entry(resource).exists(agent.host):
         return
     state = read(agent.host, resource)
     renamed = renamed_disks(agent.host, state) if state is not None else ()
@@ -113,7 +100,3 @@ def _find_holding_node(agent: VirtualDomain, resource: str) -> str:
     except CommandError:
         # The target may have started it.
         return ""
-
-
-def _path(resource: str) -> str:
-    return f"{FOLDER}/{resource.replace('/', '_')}.json"
