@@ -327,3 +327,21 @@ def test_nor_is_one_of_cluster_yaml_unless_that_says_so(source, field, value):
     if source == "definition":
         world.kvmha("n1", "guest set web1 priority=3", rc=0)
     assert "migrate" not in world.kvmha("n1", "cluster diff /root/cluster.yaml").out
+
+
+def give_first_monitor_a_remark(world):
+    """Pacemaker keeps the record of the begun monitor from then on."""
+    for argv in ("kvmha guest pause web1", "crm_resource --refresh --resource web1", "kvmha guest resume web1"):
+        assert world.run("n1", *argv.split()).rc == 0
+        world.settle()
+    return world
+
+
+def test_a_guest_whose_first_monitor_had_a_remark_is_seen_to_migrate_and_is_freed():
+    world = give_first_monitor_a_remark(clusters.three_nodes())
+    world.part(pace.Pace).migration_s = 30.0
+    assert world.run("n1", *MOVE).rc == 0
+    world.sleep(5)
+    assert "web1 migrating" in world.kvmha("n2", "status --json").out
+    assert world.run("n1", "virsh", "domjobabort", "web1").rc == 0
+    assert world.wait_until(lambda: "web1: cleared its failed migration" in world.story(1000), 60), world.story()

@@ -18,7 +18,16 @@ if TYPE_CHECKING:
 ARGV = ("crm_mon", "--one-shot", "--inactive", "--output-as=xml")
 """All nodes and all resources, also those that do not run (crm_mon(8))."""
 
-PENDING_ROLES: tuple[PendingAction, ...] = ("Starting", "Stopping", "Migrating", "Promoting", "Demoting")
+_ROLES_BY_TASK: dict[str, PendingAction] = {
+    "start": "Starting",
+    "stop": "Stopping",
+    "migrate_to": "Migrating",
+    "migrate_from": "Migrating",
+    "promote": "Promoting",
+    "demote": "Demoting",
+}
+
+PENDING_ROLES = frozenset(_ROLES_BY_TASK.values())
 """What crm_mon writes in place of a role while such an action runs; as pending it knows monitors alone
 (native_pending_state and native_pending_task in Pacemaker's lib/pengine/native.c)."""
 
@@ -217,13 +226,13 @@ def _status(root: Element, *, is_quorate: bool) -> ClusterStatus | None:
     if nodes is None:
         return None
     online = {node.get("name", "") for node in nodes.findall("node") if _is_true(node, "online")}
-    monitored = _find_monitored(root)
+    history = _find_pending(root)
     return ClusterStatus(
         is_quorate=is_quorate,
         nodes=tuple(_node(root, node) for node in nodes.findall("node")),
         # A node may have elements of that name too (what runs on it); the section is where they all are once.
         resources=tuple(
-            _resource(resource, online, monitored)
+            _resource(resource, online, history)
             for part in root.findall("resources")
             for resource in part.iter("resource")
         ),
@@ -283,19 +292,24 @@ def _is_lost(node: Element) -> bool:
     return not _is_true(node, "online") and _is_true(node, "expected_up")
 
 
-def _find_monitored(root: Element) -> set[tuple[str, str]]:
-    """Return each resource with the node on which a recurring monitor has ended since its last other action.
+def _find_pending(root: Element) -> dict[tuple[str, str], PendingAction]:
+    """Return by node and resource what the history has under way; empty if a monitor has ended since all other actions.
 
     Where the first monitor does not return 0 (190 is enough), Pacemaker keeps its result beside the record of the begun
-    one, and crm_mon calls the resource "Monitoring" until its next start (seen with 2.1.5).
+    one, and crm_mon calls the resource "Monitoring" until its next start, whatever else it does (seen with 2.1.5).
     """
-    monitored = set()
+    pending: dict[tuple[str, str], PendingAction] = {}
     for node in root.iterfind("node_history/node"):
         for resource in node.iterfind("resource_history"):
-            last = max(resource.iterfind("operation_history"), key=_call_number, default=None)
+            key = (node.get("name", ""), resource.get("id", ""))
+            history = resource.findall("operation_history")
+            last = max(history, key=_call_number, default=None)
             if last is not None and last.get("task") == "monitor" and _call_number(last) > 0:
-                monitored.add((node.get("name", ""), resource.get("id", "")))
-    return monitored
+                pending[key] = ""
+            for operation in history:
+                if _call_number(operation) < 0 and (role := _ROLES_BY_TASK.get(operation.get("task", ""))):
+                    pending[key] = role
+    return pending
 
 
 def _call_number(operation: Element) -> int:
@@ -309,13 +323,16 @@ def _get_state(element: Element, name: str) -> Any:
     return element.get(name, "")
 
 
-def _resource(resource: Element, online: set[str], monitored: set[tuple[str, str]]) -> ResourceStatus:
+def _resource(resource: Element, online: set[str], history: dict[tuple[str, str], PendingAction]) -> ResourceStatus:
     nodes = [node.get("name", "") for node in resource.findall("node")]
     name = resource.get("id", "").partition(":")[0]
     role: ShownRole = _get_state(resource, "role")
     pending: PendingAction = _get_state(resource, "role" if role in PENDING_ROLES else "pending")
-    if pending == "Monitoring" and all((node, name) in monitored for node in nodes):
-        pending = ""
+    if pending == "Monitoring":
+        # A blocked resource gets no monitor.
+        unknown: PendingAction = "" if _is_true(resource, "blocked") else pending
+        actions = [history.get((node, name), unknown) for node in nodes]
+        pending = max(actions, key=lambda action: (action in PENDING_ROLES, action), default="")
     return ResourceStatus(
         name=resource.get("id", ""),
         agent=resource.get("resource_agent", ""),
