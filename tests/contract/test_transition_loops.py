@@ -114,9 +114,9 @@ def test_a_guest_in_a_standby_is_not_stopped_for_its_only_target(tmp_path, monke
     live = Live(tmp_path, monkeypatch, replicas=2)
     live.set_standby("n1", "on")
     live.fail("n2")
-    before = live.path.read_text()
-    assert not live.watch()
-    assert live.path.read_text() == before
+    assert [live.watch(), live.watch()] == [False, False]
+    assert not live.has_loop()
+    assert live.run() == []
 
 
 def test_a_plan_with_a_loop_is_read_like_any_other(tmp_path, monkeypatch):

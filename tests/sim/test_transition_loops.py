@@ -10,6 +10,7 @@ from tests.sim.dead_disks import fail_disk
 from tests.sim.guests import END
 from tests.sim.tools import timers
 from tests.sim.tools.cib import TIMED_OUT
+from tests.sim.tools.controller import LOOP_S
 from tests.sim.tools.drbd_replica import UP_TO_DATE
 from tests.sim.tools.executor import Result
 from tests.sim.tools.pacemaker import Pacemaker
@@ -125,13 +126,25 @@ def test_in_a_standby_the_guest_runs_on_while_the_monitor_of_its_only_target_tim
     world = load_pair()
     pair.begin_edit(world, standby)
     time_out_monitors(world, "n2")
-    world.sleep(70)
-    assert "n1 is in standby, and the replica web1-vda has failed on n2" in world.story(), world.story()
-    assert "exited with" not in world.story()
+    world.sleep(3 * LOOP_S)
     assert invariants.find_places(world) == {"web1": "n1"}
     world.run("n2", "crm_resource", "--cleanup", "--resource", "drbd-web1-vda", "--node", "n2")
+    timers.wait_for_watch(world)
     assert_loop_has_ended(world)
-    assert "web1: boots" not in world.story(200)
+    assert "web1: stays on n1 until web1-vda is well on n2" in world.story(400)
+    assert "web1: boots" not in world.story(400)
+
+
+def test_a_host_shuts_down_while_the_monitor_of_the_only_target_times_out():
+    world = load_pair()
+    world.guests.allow("web1", END)
+    invariants.excuse(world, world.nodes["n1"])
+    world.start("n1", "systemctl", "reboot")
+    assert world.wait_until(lambda: "shutdown" in invariants.find_partitions(world)[0].cib.attributes("n1"), 60)
+    time_out_monitors(world, "n2")
+    boots = world.nodes["n1"].boots
+    assert world.wait_until(lambda: world.nodes["n1"].boots > boots, 600), world.story()
+    assert "a transition cannot end" in world.story(400)
 
 
 def test_a_loop_that_stays_fails_the_story():

@@ -6,10 +6,12 @@ orders ends that and keeps migrations live (tests/contract/test_transition_loops
 
 | the replica that is to start | what is done |
 | is below the guest, or on the only target of one that must leave | the guest is shut down, and started on its target |
+| is on the only target of a guest in a standby | the guest is unmanaged until the replica is well, and migrates |
 | is on any other node | a constraint defers its start; the guest migrates before or after that |
 
 A shutdown waits for the replica's next monitor: if the last one has only timed out, its success ends the loop.
-In a standby it would leave no replica that is known to be current, so there the guest runs on, and the loop stays.
+In a standby it would leave no replica that is known to be current. An unmanaged guest has no failover, but that one
+has none to lose.
 
 Every node does this, as the timers of one that shuts down have stopped. Invariant: a deferral stops only replicas that
 have failed, and never a guest.
@@ -28,7 +30,7 @@ from kvmha.policy.scheduler_plan import PlannedAction, list_stuck
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, consent, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-from kvmha.tools.pacemaker.cib import Element, deferred_starts, move_constraint, node_status
+from kvmha.tools.pacemaker.cib import Element, deferred_moves, deferred_starts, move_constraint, node_status, target_role
 
 
 class _Start(Record):
@@ -68,26 +70,31 @@ def break_loops(context: MigrationContext, retries: Retries, say: Callable[[str]
     loops = _find_loops(context, stuck)
     if loops:
         _break(context, loops, retries, say)
-    return _end_deferrals(context, say) and not loops
+    return _end_deferred_starts(context, say) and _end_deferred_moves(context, say) and not loops
 
 
 def _break(context: MigrationContext, loops: list[_Loop], retries: Retries, say: Callable[[str], None]) -> None:
     elsewhere = [loop for loop in loops if loop.is_elsewhere]
     stopped = _predict_stopped(context, elsewhere)
     deferred = [loop for loop in elsewhere if loop.guest not in stopped]
-    others = (loop for loop in loops if loop not in deferred)
-    restarted = [loop for loop in others if retries.is_due(f"move of {loop.guest}", _why_no_restart(context, loop))]
+    others = [loop for loop in loops if loop not in deferred]
+    waiting = [loop for loop in others if loop.is_elsewhere and _is_in_standby(context, loop.guest)]
+    restarted = [loop for loop in others if loop not in waiting and retries.is_due(f"move of {loop.guest}", "")]
     now = int(node_clocks.read_latest(context.host))
 
     def edit(root: Element) -> None:
         _defer(root, deferred)
+        for loop in waiting:
+            deferred_moves.add(root, loop.guest)
         for loop in restarted:
             move_constraint.lift_block(root, loop.guest, loop.source, now=now)
 
-    if (deferred or restarted) and _edit_if_unchanged(context, edit):
+    if (deferred or waiting or restarted) and _edit_if_unchanged(context, edit):
         for loop in deferred:
             starts = format_list([f"{start.disk} on {start.node}" for start in loop.ill])
             say(f"{loop.guest}: deferred the start of {starts}, as that and its migration wait for each other")
+        for loop in waiting:
+            say(f"{loop.guest}: stays on {loop.source} until {loop.ill[0].disk} is well on {loop.ill[0].node}")
         for loop in restarted:
             say(f"{loop.guest}: cannot migrate while its replica restarts: the cluster restarts it on another node")
 
@@ -130,20 +137,39 @@ def _predict_stopped(context: MigrationContext, loops: list[_Loop]) -> set[str]:
     if not loops:
         return set()
     edited = context.document.edited(functools.partial(_defer, loops=loops))
-    graph = crm_simulate.plan_graph(context.host, edited.text)
+    return _list_stopped(crm_simulate.plan_graph(context.host, edited.text))
+
+
+def _list_stopped(graph: tuple[PlannedAction, ...]) -> set[str]:
     stopped = {action.resource for action in graph if action.operation == "stop"}
-    return stopped - {action.resource for action in graph if action.operation == "start"}
+    return stopped - {action.resource for action in graph if action.operation in ("start", "migrate_to")}
 
 
-def _why_no_restart(context: MigrationContext, loop: _Loop) -> str:
-    """Return why a guest is better off in the loop. A replica that starts without its peer cannot be promoted."""
-    source = context.status.node(loop.source)
-    if loop.is_elsewhere and source is not None and source.is_standby and not source.is_shutting_down:
-        return f"{loop.source} is in standby, and the replica {loop.ill[0].disk} has failed on {loop.ill[0].node}"
-    return ""
+def _is_in_standby(context: MigrationContext, guest: str) -> bool:
+    """Tell whether a guest runs on a node in standby, and only that standby would end it."""
+    seen = context.status.resource(guest)
+    resource = context.cib.resource(guest)
+    if seen is None or resource is None or seen.is_failed or target_role.is_stopped(context.cib, resource):
+        return False
+    nodes = [node for node in context.status.nodes if node.name in seen.nodes]
+    return any(node.is_online and node.is_standby and not node.is_shutting_down for node in nodes)
 
 
-def _end_deferrals(context: MigrationContext, say: Callable[[str], None]) -> bool:
+def _end_deferred_moves(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Let the guests go that can migrate now, or have no reason to wait; tell whether none was waiting."""
+    guests = deferred_moves.list_guests(context.document.root)
+    if not guests:
+        return True
+    without = context.document.edited(functools.partial(deferred_moves.remove, guests=guests))
+    graph = crm_simulate.plan_graph(context.host, without.text)
+    held_up = _list_stopped(graph) | {action.resource for action in list_stuck(graph)}
+    ended = {guest for guest in guests if guest not in held_up or not _is_in_standby(context, guest)}
+    if ended and _edit_if_unchanged(context, functools.partial(deferred_moves.remove, guests=ended)):
+        say(f"{format_list(sorted(ended))}: the move is no longer deferred")
+    return False
+
+
+def _end_deferred_starts(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Remove those without which no loop comes back; tell whether there were none."""
     clones = deferred_starts.list_clones(context.document.root)
     if not clones:
