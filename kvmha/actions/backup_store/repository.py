@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import re
 from collections.abc import Mapping, Sequence
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog, find_backups, protect_backup
 from kvmha.actions.backup_store.store import name_cluster
+from kvmha.cluster.state import steady_clock
 from kvmha.cluster.state.backup_programs import find_missing_programs
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
@@ -19,6 +21,7 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.restic import QUERY_LIMIT, RepositoryMissingError, Restic, ResticError
+from kvmha.tools.restic.process import STALE_S
 
 WORD_PART = r"""'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\]"""
 VALUE = re.compile(rf"((?:{WORD_PART})*(?:\s+(?!#|\w+=)(?:{WORD_PART})+)*)(?:\s+#.*)?")
@@ -48,7 +51,8 @@ def open_repository(
         )
     environment = _read_environment(host, settings.environment_file) if settings.environment_file else {}
     address = settings.offsite if is_offsite else settings.repository
-    return Restic(host, address, settings.password_file, environment=environment, is_read_only=is_read_only)
+    earliest = functools.partial(steady_clock.read_earliest, host, STALE_S)
+    return Restic(host, address, settings.password_file, environment, is_read_only=is_read_only, read_earliest=earliest)
 
 
 def refuse_missing_programs(host: Host) -> None:

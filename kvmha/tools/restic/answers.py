@@ -44,6 +44,16 @@ class BackupResult(Record):
     bytes_stored: int
 
 
+class Lock(Record):
+    """The lock of a run on a repository."""
+
+    host: str
+    pid: int
+    at: float
+    """When it was last renewed, by that host's clock."""
+    is_exclusive: bool
+
+
 class Differences(Record):
     """How two snapshots differ. A file with another content is among the paths of both."""
 
@@ -60,6 +70,12 @@ def parse_message(line: str) -> dict[str, Any]:
     except ValueError:
         return {}
     return message if isinstance(message, dict) else {}
+
+
+def parse_lock(text: str) -> Lock:
+    """Return the lock that ``cat lock`` prints. Raises KeyError, ValueError."""
+    lock = parse_message(text)
+    return Lock(host=lock["hostname"], pid=lock["pid"], at=parse_time(lock["time"]), is_exclusive=lock["exclusive"])
 
 
 def format_time(at: float) -> str:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping
 from typing import Any, TypeVar
 
 from kvmha.host import PATH, CommandTimeout, Host
+from kvmha.tools.restic.answers import Lock, parse_lock
 from kvmha.tools.restic.errors import PROGRAM, RepositoryLockedError, ResticError, parse_error
 
 T = TypeVar("T")
@@ -42,6 +43,9 @@ LOCK_REFUSED = re.compile(r"Save\(<lock/\w+>\) returned error, retrying after \S
 
 LOCK_RETRY_S = 4.0
 """Seconds for which restic may try again to write its lock."""
+
+STALE_S = 1800.0
+"""restic calls a lock dead that was not renewed for so long."""
 
 LOCK_RENEWAL_S = 300.0
 """When restic first renews its lock. A run that has come so far is left to its own patience."""
@@ -91,9 +95,14 @@ class ResticRunner:
         cache: str = CACHE,
         *,
         is_read_only: bool = False,
+        read_earliest: Callable[[], float] | None = None,
     ) -> None:
-        """One that ``is_read_only`` is another site's: it is never locked, and its locks are never removed."""
+        """One that ``is_read_only`` is another site's: it is never locked, and its locks are never removed.
+
+        ``read_earliest`` returns the earliest time that a living run, on any node, may have written into its lock.
+        """
         self._host = host
+        self._read_earliest = read_earliest or host.wall_clock
         self.is_read_only = is_read_only
         self._no_lock_within = math.inf if is_read_only else 0.0
         """Seconds for which a lock was asked in vain; nobody waits as long again."""
@@ -151,17 +160,35 @@ class ResticRunner:
     def _without_dead_locks(
         self, run: Callable[[], T], source: ResticRunner | None = None, timeout: float = QUERY_LIMIT
     ) -> T:
-        """Return what a call returns. If the repository is locked, the locks of dead runs are removed, and only those.
-
-        restic calls a run dead whose process is gone, or whose lock was not renewed for half an hour.
-        """
+        """Return what a call returns. If the repository is locked, the locks of dead runs are removed first."""
         try:
             return run()
         except RepositoryLockedError:
             for repository in (self, source):
                 if repository is not None and not repository.is_read_only:
-                    list(repository._lines("unlock", timeout=timeout))
+                    repository._remove_dead_locks(timeout)
             return run()
+
+    def _remove_dead_locks(self, timeout: float) -> None:
+        """Have restic remove the locks of runs whose process is gone, or that were not renewed for half an hour.
+
+        It judges that by this node's clock. If that is ahead, it is not asked while it would remove a living run's.
+        """
+        earliest = self._read_earliest()
+        old = self._host.wall_clock() - STALE_S + LOCK_RENEWAL_S  # Locks also age between the two calls.
+        locks = self._list_locks() if earliest - 2 * LOCK_RENEWAL_S < old else ()
+        if not any(earliest - STALE_S < lock.at < old and not self._has_ended(lock) for lock in locks):
+            list(self._lines("unlock", timeout=timeout))
+
+    def _has_ended(self, lock: Lock) -> bool:
+        return lock.host == self._host.name() and not self._host.exists(f"/proc/{lock.pid}")
+
+    def _list_locks(self) -> Iterator[Lock]:
+        """Yield the locks; it only reads. Raises CommandError."""
+        for name in self._run("--no-lock", "list", "locks").split():
+            # Each renewal gives a lock a new name.
+            with contextlib.suppress(ResticError, KeyError, ValueError):
+                yield parse_lock(self._run("--no-lock", "cat", "lock", name))
 
     def _lines(self, *words: str, is_text: bool = False, **how: Any) -> Generator[str, None, None]:
         """Yield the lines of restic's JSON; with ``is_text`` those that it prints for people, and its errors."""

@@ -19,7 +19,6 @@ from kvmha.tools.restic.answers import (
     parse_message,
     parse_nanoseconds,
     parse_snapshots,
-    parse_time,
 )
 from kvmha.tools.restic.errors import (
     PROGRAM,
@@ -30,7 +29,7 @@ from kvmha.tools.restic.errors import (
     parse_error,
     parse_refused_removal,
 )
-from kvmha.tools.restic.process import EXIT_LIMIT, QUERY_LIMIT, WATCH_INTERVAL, ResticRunner, watch_nothing
+from kvmha.tools.restic.process import EXIT_LIMIT, QUERY_LIMIT, STALE_S, WATCH_INTERVAL, ResticRunner, watch_nothing
 
 if TYPE_CHECKING:
     from kvmha.tools.restic.answers import Snapshot
@@ -49,9 +48,6 @@ PRUNE_LIMIT = 24 * 3600.0
 
 LOCK_LIMIT = 15.0
 """Seconds after which a reader does without a lock, where a server neither takes nor refuses it."""
-
-STALE_S = 1800.0
-"""restic calls a lock dead that was not renewed for so long."""
 
 
 MOUNTED = b"Now serving the repository"
@@ -351,11 +347,9 @@ class Restic(ResticRunner):
     def _find_exclusive_lock(self) -> str:
         """Return who has the repository for itself, or nothing; it only reads. Raises CommandTimeout."""
         with contextlib.suppress(ResticError):
-            for name in self._run("--no-lock", "list", "locks").split():
-                with contextlib.suppress(ResticError, KeyError, ValueError):
-                    lock = parse_message(self._run("--no-lock", "cat", "lock", name))
-                    if lock["exclusive"] and self._host.wall_clock() - parse_time(lock["time"]) < STALE_S:
-                        return f"PID {lock['pid']} on {lock['hostname']}"
+            for lock in self._list_locks():
+                if lock.is_exclusive and self._read_earliest() - lock.at < STALE_S:
+                    return f"PID {lock.pid} on {lock.host}"
         return ""
 
     @contextlib.contextmanager
@@ -390,7 +384,8 @@ class Restic(ResticRunner):
             os.close(fd)
             # It was killed, and has left its lock.
             with contextlib.suppress(CommandError):
-                list(self._lines("unlock", timeout=EXIT_LIMIT) if has_lock else ())
+                if has_lock:
+                    self._remove_dead_locks(EXIT_LIMIT)
 
     def _wait_for_mount(self, fd: int) -> None:
         deadline = self._host.now() + QUERY_LIMIT

@@ -103,6 +103,10 @@ def lock(host, folder):
         poll.register(pieces._fd, select.POLLIN)
         assert poll.poll(60_000)
         yield "locked", attempt(restic.forget, name), attempt(restic.prune)
+        yield (
+            "its lock",
+            [(own.is_exclusive, own.host == host.name(), own.pid == pid) for own in restic._list_locks()],
+        )
         yield "beside it", restic.can_lock(), list_snapshots(restic)
         host.kill(pid, signal.SIGKILL, still=lambda: True, wait=0)
         yield "disk is gone", attempt(pieces.check)[0]

@@ -68,15 +68,27 @@ class Lock:
     def __init__(self, process, is_exclusive):
         self.process = process
         self.is_exclusive = is_exclusive
-        self.renewed_at = process.world.clock
+        self.name = hashlib.sha256(repr((process.node.name, process.pid)).encode()).hexdigest()
+        self._made_at = process.world.clock
+        self._last_time = None
         process.on_end.append(self._note_end)
 
-    def _note_end(self, process):
-        self.renewed_at += (process.world.clock - self.renewed_at) // REFRESH_S * REFRESH_S
+    def _note_end(self, _process):
+        self._last_time = self._read_time()
+
+    def _read_time(self):
+        """Return the time of its last renewal, by its host's clock."""
+        age_s = (self.process.world.clock - self._made_at) % REFRESH_S
+        return self._last_time or self.process.node.wall_clock() - age_s
+
+    def describe(self):
+        time = format_time(round(self._read_time() * 1000) * 10**6)
+        owner = {"hostname": self.process.node.name, "pid": self.process.pid}
+        return {"time": time, "exclusive": self.is_exclusive, **owner}
 
     def is_stale(self, node):
-        is_old = node.world.clock - self.renewed_at > STALE_S
-        return not self.process.is_alive and (is_old or self.process.node is node)
+        is_old = node.wall_clock() - self._read_time() > STALE_S
+        return is_old or (not self.process.is_alive and self.process.node is node)
 
 
 class Repository(File):
@@ -185,7 +197,7 @@ class Place:
         try:
             yield repository
         finally:
-            if process.is_alive and self.is_reached():
+            if process.is_alive and self.is_reached() and lock in repository.locks:
                 repository.locks.remove(lock)
 
     def change(self, what):
@@ -238,10 +250,20 @@ class Restic:
             tell([snapshot.describe() for snapshot in self._choose(repository)])
 
     def list(self, kind):
+        if kind == "locks":
+            return "".join(f"{lock.name}\n" for lock in self._place.open().locks)
         if kind != "snapshots":
             raise NotPlayed(f"restic list {kind}")
         with self._reading() as repository:
             return "".join(f"{name}\n" for name in sorted(repository.snapshots))
+
+    def cat(self, kind, name):
+        if kind != "lock":
+            raise NotPlayed(f"restic cat {kind}")
+        for lock in self._place.open().locks:
+            if lock.name == name:
+                return tell(lock.describe())
+        raise Exit(1, f"Fatal: {no_match(name)}")
 
     def unlock(self):
         repository = self._place.open()
