@@ -59,6 +59,9 @@ class _FileHangs(Exception):
     """A file is on the file system of a server that is away."""
 
 
+PACEMAKER_START = ("systemctl", "show", "--property=ActiveEnterTimestampMonotonic", "--value", "pacemaker.service")
+
+
 class FakeHost(Host):
     """A machine of dicts; a command that nobody scripted fails the test."""
 
@@ -98,6 +101,7 @@ class FakeHost(Host):
         # Nothing that an earlier move has still to say to another node.
         self.commands[ss.orphaned_connections_argv("n2", 16509)] = ""
         self.commands[ip_address.ARGV] = "[]"
+        self.commands[PACEMAKER_START] = "0\n"
         self.users: dict[str, tuple[int, int]] = {}
         """The ids of a user and of its group, by name."""
         self.owners: dict[str, int] = {}

@@ -47,7 +47,8 @@ class NodeUsers(Record):
     errors: tuple[str, ...] = ()
     doubted_s: float = 0.0
     """By so much its clock may be ahead, or have been behind: it has jumped within the seven days."""
-    uptime_s: float = 0.0
+    member_s: float = 0.0
+    """For how long it has been in the cluster."""
 
 
 class DiskUsers(Record):
@@ -61,13 +62,13 @@ class DiskUsers(Record):
     """Of the nodes' clocks: one that is wrong shortens no disk's seven days."""
     off: Mapping[str, str] = {}
     """The nodes that are certainly off and have not answered, each with what to say of that."""
-    uptime_s: float = 0.0
+    member_s: float = 0.0
     """The longest of the nodes that have answered."""
 
     @property
     def has_unseen_clock(self) -> bool:
         """A node that is off may have dated a disk while it ran alone, and only it knows if its clock was behind."""
-        return bool(self.off) and self.uptime_s < KEPT_S
+        return bool(self.off) and self.member_s < KEPT_S
 
 
 def list_names(disk: PoolDisk) -> tuple[str, ...]:
@@ -104,9 +105,9 @@ def combine(answers: Mapping[str, NodeUsers], silent: Sequence[str], *, now: flo
     }
     latest = max([now, *(answer.at for answer in answers.values())])
     earliest = min([now, *(answer.at - answer.doubted_s for answer in answers.values())])
-    uptime_s = max((answer.uptime_s for answer in answers.values()), default=0.0)
+    member_s = max((answer.member_s for answer in answers.values()), default=0.0)
     return DiskUsers(
-        users=users, unknown=tuple(dict.fromkeys(unknown)), earliest=earliest, latest=latest, uptime_s=uptime_s
+        users=users, unknown=tuple(dict.fromkeys(unknown)), earliest=earliest, latest=latest, member_s=member_s
     )
 
 

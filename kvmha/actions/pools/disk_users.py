@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import os
 from collections.abc import Iterable
@@ -22,6 +23,7 @@ from kvmha.tools.domain.disks import Disk
 from kvmha.tools.pacemaker.cib import Cib, Document, guest_definitions, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.qemu import qemu_img, qemu_process
+from kvmha.tools.systemd import systemctl
 
 STORAGE_TIMEOUT_S = 30.0
 """For all files on one node; a server that is away never answers."""
@@ -63,12 +65,18 @@ def find_users(host: Host, document: Document) -> NodeUsers:
     return NodeUsers(
         at=now,
         doubted_s=round(now - earliest),
-        uptime_s=round(host.now()),
+        member_s=round(_query_member_s(host)),
         users={name: tuple(sorted(users)) for name, users in search.users.items()},
         read=tuple(sorted(search.read)),
         absent=dict(search.absent),
         errors=tuple(search.errors),
     )
+
+
+def _query_member_s(host: Host) -> float:
+    with contextlib.suppress(CommandError):
+        return systemctl.query_active_s(host, "pacemaker.service", timeout=STORAGE_TIMEOUT_S)
+    return 0.0
 
 
 def list_parameters(live: Cib) -> dict[str, str]:

@@ -166,7 +166,7 @@ class Prune:
         why = f"left by an interrupted {disk.work} for {disk.guest}" if disk.work else "unused"
         how_long = f"until {dates.format_local(until, dates.MINUTE)}"
         if until <= found.latest and found.has_unseen_clock:
-            how_long = f"until {', '.join(found.off)} is back, or this host has run for 7 days"
+            how_long = f"until {', '.join(found.off)} is back, or this host has been in the cluster for 7 days"
         elif until <= found.latest:
             how_long = "for now: a host's clock differs, or has jumped in the last 7 days"
         self._pools.report(f"{disk.name}: {why}, kept {how_long}")

@@ -125,6 +125,13 @@ def disable(host: Host, *units: str, timeout: float) -> None:
     host.run("systemctl", "disable", "--now", *units, timeout=timeout)
 
 
+def query_active_s(host: Host, unit: str, *, timeout: float) -> float:
+    """Return for how many seconds a unit has been active, whatever the time of day has done. Raises CommandError."""
+    argv = ("systemctl", "show", "--property=ActiveEnterTimestampMonotonic", "--value", unit)
+    since_us = int(host.run(*argv, timeout=timeout).out or 0)
+    return host.now() - since_us / 1e6 if since_us else 0.0
+
+
 def stop_argv(*units: str) -> tuple[str, ...]:
     """Return the command that stops units, and waits for their end."""
     return ("systemctl", "stop", *units)

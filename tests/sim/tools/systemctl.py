@@ -11,6 +11,7 @@ from kvmha.tools.systemd import busctl, timedatectl
 from kvmha.tools.systemd import systemctl as calls
 from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.tools import units
+from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.sh import parse_options
 from tests.sim.tools.systemd import DAEMONS, DEFAULT_TIMEOUT, Systemd
 from tests.sim.tools.units import Unit, complete_name
@@ -197,6 +198,9 @@ class Systemctl:
     def _read_property(self, name, key):
         if key == "UserspaceTimestampMonotonic":
             return 2_000_000 + self.process.node.boots
+        if (name, key) == ("pacemaker.service", "ActiveEnterTimestampMonotonic"):
+            daemons = self.process.node.part(Pacemaker)
+            return round((daemons.process.started_at - daemons.node.booted_at) * 1e6) if daemons.is_running else 0
         found = self.manager.find(name)
         unit = found or Unit(name, {})
         if key in units.LISTS:

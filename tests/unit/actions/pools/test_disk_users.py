@@ -13,7 +13,7 @@ from kvmha.policy.pools import DELETING, KEPT_S, READY, PoolDisk
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, pool_disks
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-from tests.fakes import HANGS, FakeHost
+from tests.fakes import HANGS, PACEMAKER_START, FakeHost
 
 NOW = 1_800_000_000
 COMMON = {"name": "web-1-vda", "id": "1", "size": 1, "guest": "web1", "target": "vda", "state": READY,
@@ -130,10 +130,11 @@ def test_the_seven_days_do_not_end_by_a_jump_of_the_clock():
     assert pool_users.judge_disk(FILE, found) == KEPT
 
 
-@pytest.mark.parametrize(("uptime_s", "verdict"), [(KEPT_S - 60, KEPT), (KEPT_S, DELETE)])
-def test_while_a_host_is_off_a_date_counts_only_if_another_has_run_for_the_seven_days(uptime_s, verdict):
+@pytest.mark.parametrize(("member_s", "verdict"), [(KEPT_S - 60, KEPT), (KEPT_S, DELETE)])
+def test_while_a_host_is_off_a_date_counts_only_if_another_has_been_in_the_cluster_for_seven_days(member_s, verdict):
     host = FakeHost()
-    host.clock = uptime_s
+    host.commands[PACEMAKER_START] = f"{(3 * KEPT_S - member_s) * 1e6:.0f}\n"
+    host.clock = 3 * KEPT_S
     host.wall_clock = lambda: NOW
     disk = DRBD.replace(nodes=("n1", "n2"))
     found = pool_users.combine({"n1": find_users(host, configuration(disk))}, (), now=NOW)
