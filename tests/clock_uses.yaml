@@ -15,10 +15,10 @@ deletion:
   kvmha/features/backup/removal.py: 1
   kvmha/features/site/pull.py: 3
   kvmha/features/snapshots/snapshot_timer.py: 3
+  kvmha/tools/restic/process.py: 1
 
 order:
   kvmha/actions/admission/author.py: 1
-  kvmha/alert/configuration_version.py: 1
   kvmha/features/site/double_run.py: 2
   kvmha/features/site/switch.py: 2
   kvmha/firmware/state.py: 2
@@ -77,7 +77,6 @@ interval:
   kvmha/resources/virtual_domain/start_wait.py: 1
   kvmha/tools/libvirt/migration.py: 1
   kvmha/tools/network/service_clients.py: 3
-  kvmha/tools/restic/repository.py: 1
 
 due:
   handlers/has-work: 5

@@ -5,7 +5,8 @@ changes. Of two parts that have not met since they parted, this one wins:
 
 1. A node that runs alone when the other boots, which has it raise the version above its own (``give_way``).
 2. The part that has accepted a loss, which begins a new era.
-3. Where nothing else tells them apart, the later one by its clock: an era counts the minutes since 1970.
+3. The part that has started without the other more often. That takes a person, who knows that the other is off.
+4. The part that has gone on when the other was lost.
 
 A change of the root's attributes alone does not abort a transition, and reaches the disk with the next change or
 join (te_update_diff_v2 and cib_process_command in Pacemaker 2.1.5).
@@ -34,6 +35,12 @@ ERA = 100_000_000
 LAST_ERA = 20
 """Pacemaker reads the version as a signed number of 32 bits."""
 
+LONE_START = 1000
+"""More than the fencings that a part sees while another is away."""
+
+JOINED = "/run/kvmha/joined"
+"""Exists while this node is with others. It gets their configuration in place of its own only when that begins."""
+
 RAISED = "/run/kvmha/version-raised"
 """Exists once this node has raised the version, until the watch sees it with another node."""
 
@@ -59,15 +66,16 @@ def may_win(status: ClusterStatus) -> bool:
     return any(name.startswith(prefixes) for node in status.nodes if node.is_online for name in node.attributes)
 
 
-def choose_version(version: int, now: float, *, accepts_loss: bool) -> int:
-    """Return the version after this one. No clock reaches the next era, nor do a million fencings after it."""
-    era = min(version // ERA + accepts_loss, LAST_ERA)
-    return max(version + 1, era * ERA + int(min(max(now / 60, 0), ERA - 1_000_000)))
-
-
 def raise_version(host: Host, *, accepts_loss: bool = False) -> None:
     """Raise the version. Raises CommandError."""
-    _write_version(host, choose_version(_query_version(host), host.wall_clock(), accepts_loss=accepts_loss))
+    version = _query_version(host)
+    if accepts_loss and version // ERA < LAST_ERA:
+        step = ERA - version % ERA
+    elif accepts_loss or not (host.exists(JOINED) or host.exists(RAISED)):
+        step = LONE_START
+    else:
+        step = 1
+    _write_version(host, version + step)
     with contextlib.suppress(OSError):
         host.write(RAISED, "")
         if accepts_loss:

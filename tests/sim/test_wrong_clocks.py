@@ -10,6 +10,7 @@ from kvmha.policy.units import DAY_S
 from kvmha.tools.systemd.timer_rest import LONGEST_S
 from tests.sim import clocks, clusters, invariants, pair
 from tests.sim.guests import DROP, END, REWIND, STOP
+from tests.sim.moments import held
 from tests.sim.test_old_host_first import FIELDS, boot, lose
 from tests.sim.test_status import Status
 from tests.sim.test_undone_restores import allowed, wait_for_timer
@@ -74,6 +75,26 @@ def test_an_accepted_loss_wins_also_if_both_hosts_boot_together(ahead_s):
     lose(world, "n2")
     boot(world, "n1", "n2")
     assert "shop" in list_configured(world, "n1")
+
+
+@for_each_error(quick="")
+@pytest.mark.lasting_fault
+def test_a_start_without_the_others_wins_also_if_all_boot_together(ahead_s):
+    world = clusters.empty_nodes(2)
+    invariants.watch(world)
+    clusters.add_guest(world, "n1", "db1", "qcow2")
+    lose(world, "n2")
+    world.sleep(60)
+    lose(world, "n1")
+    clocks.set_wrong(world, "n2", ahead_s)
+    boot(world, "n2")
+    world.kvmha("n2", "cluster start --without n1", rc=0)
+    clocks.correct_all(world)
+    world.kvmha("n2", "guest set db1 priority=7", rc=0)
+    lose(world, "n2")
+    boot(world, "n1", "n2")
+    root = world.nodes["n1"].part(Pacemaker).partition.cib.root
+    assert root.xpath("//primitive[@id='db1']//nvpair[@name='priority']/@value") == ["7"]
 
 
 @for_each_error(quick="years behind")
@@ -167,6 +188,18 @@ def test_recent_backups_stay(ahead_s):
     back_up()
     world.kvmha("n1", "backup prune", rc=0)
     assert len(backups.read_backups(world, "db1")) < 8
+
+
+@for_each_error(quick="")
+def test_the_lock_of_a_running_backup_stays(ahead_s):
+    world = backups.with_three_backups()
+    set_wrong(world, ahead_s, "n3")
+    repository = world.nodes["n1"].files.find(f"{backups.REPOSITORY}/config")
+    with held(world, "backup run db1", "^restic: save", node=invariants.find_places(world)["db1"]) as backup:
+        (lock,) = repository.locks
+        world.kvmha("n3", "backup prune")
+        assert repository.locks == [lock]
+    assert backup.done.rc == 0
 
 
 # ---------------------------------------------------- commands, and the comparison

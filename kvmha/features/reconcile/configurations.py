@@ -8,6 +8,7 @@ from collections.abc import Callable
 from kvmha import alert
 from kvmha.actions.guest_config import lost_configurations, old_configurations
 from kvmha.alert import configuration_version
+from kvmha.alert.configuration_version import JOINED
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
@@ -27,9 +28,6 @@ SHARED = "/var/lib/kvmha/configurations/shared.xml"
 
 OWN = "/var/lib/kvmha/configurations/own.xml"
 """The last one of this node, while others are away."""
-
-JOINED = "/run/kvmha/joined"
-"""Exists while this node is with others. It gets their configuration in place of its own only when that begins."""
 
 TIMEOUT_S = 20.0
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.alert.configuration_version import ERA, RAISED, choose_version, give_way, may_win
+from kvmha.alert import configuration_version
+from kvmha.alert.configuration_version import ERA, JOINED, LAST_ERA, RAISED, give_way, may_win, raise_version
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus, ResourceStatus
 from tests.fakes import FakeHost
@@ -28,22 +29,33 @@ def test_a_lone_node_wins_only_with_a_current_replica(agent, online, attribute, 
     assert may_win(ClusterStatus(is_quorate=True, nodes=nodes, resources=(resource,))) == wins
 
 
-NOW = 1_800_000_000
-CLOCKS = (-1, 0, NOW - 300, NOW, NOW + 300, NOW + 14 * 86_400, 2 * NOW, 1e12)
+@pytest.fixture
+def raised(monkeypatch):
+    """Return the version after so many raises within one boot."""
+
+    def raise_from(version, times=1, *, was_joined=False, accepts_loss=False):
+        versions = [version]
+        monkeypatch.setattr(configuration_version, "_query_version", lambda _host: versions[-1])
+        monkeypatch.setattr(configuration_version, "_write_version", lambda _host, new: versions.append(new))
+        host = FakeHost()
+        if was_joined:
+            host.write(JOINED, "")
+        for _ in range(times):
+            raise_version(host, accepts_loss=accepts_loss)
+        return versions[-1]
+
+    return raise_from
 
 
-@pytest.mark.parametrize("shared", [0, NOW // 60, 3 * ERA + NOW // 60])
-def test_an_accepted_loss_wins_over_any_fencings_at_any_clock(shared):
-    other = shared
-    for now in CLOCKS * 100:
-        other = choose_version(other, now, accepts_loss=False)
-    assert min(choose_version(shared, now, accepts_loss=True) for now in CLOCKS) > other
+@pytest.mark.parametrize("shared", [0, 30_000_000, 3 * ERA + 30_000_000])
+def test_an_accepted_loss_wins_over_a_lone_start_and_that_over_fencings(raised, shared):
+    assert raised(shared, accepts_loss=True) > raised(shared, 100) > raised(shared, 900, was_joined=True) > shared
 
 
-def test_the_version_always_rises_and_fits_32_bits():
+def test_the_version_always_rises_and_fits_32_bits(raised):
     versions = [0]
-    for now in CLOCKS * 10:
-        versions.append(choose_version(versions[-1], now, accepts_loss=True))
+    for _ in range(10 * LAST_ERA):
+        versions.append(raised(versions[-1], accepts_loss=True))
     assert versions == sorted(set(versions))
     assert versions[-1] < 1 << 31
 
