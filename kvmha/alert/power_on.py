@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, NoReturn
 from kvmha import alert
 from kvmha.alert import Alert, boot_loop, transient_standby
 from kvmha.errors import UserError
-from kvmha.host import CommandError, Host
+from kvmha.host import NOTE_LIMIT_S, CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import shutdown
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
@@ -93,7 +93,7 @@ def find_reason_against(host: Host, status: ClusterStatus, node: str) -> str:
     if any(fencing.target == node and fencing.status == "pending" for fencing in status.fencings):
         return IS_BACK if is_back else UNDER_WAY
     # A power-on after the fencing removes the note.
-    if last is not None and last.action == "on" and not host.exists(f"{NOTES_FOLDER}/{node}"):
+    if last is not None and last.action == "on" and _read_note(host, node) is None:
         return "it was switched on"
     if last is not None and last.action == "off":
         # Somebody may be working on the open machine.
@@ -150,7 +150,11 @@ def is_set_aside(host: Host, status: ClusterStatus, live: Cib | None, node: str)
         return False
     attributes = next((each.attributes for each in live.nodes if each.name == node), {})
     is_standby = is_true(attributes.get("standby", "")) and ups_drain.STANDBY_MARK not in attributes
-    return is_standby or is_true(attributes.get("maintenance", "")) or transient_standby.is_noted(host, node)
+    if is_standby or is_true(attributes.get("maintenance", "")):
+        return True
+    return host.call_with_timeout(
+        lambda: transient_standby.is_noted(host, node), what=transient_standby.FOLDER, timeout=QUERY_TIMEOUT_S
+    )
 
 
 def run(environ: Mapping[str, str], host: Host) -> int:
@@ -169,7 +173,7 @@ def run(environ: Mapping[str, str], host: Host) -> int:
         _send_alert(host, node, error)
     if is_decided:
         with contextlib.suppress(OSError):
-            host.remove(f"{NOTES_FOLDER}/{node}")
+            host.call_in_child(lambda: host.remove(f"{NOTES_FOLDER}/{node}"), what=NOTES_FOLDER)
     return 1 if error else 0
 
 
@@ -280,9 +284,20 @@ def _end_notes(host: Host, notes: Mapping[str, float], timeout: float, *, is_dry
 def _read_fencing_time(host: Host, node: str) -> float | None:
     """Return when a node was fenced, in seconds since the epoch; None without a note that can be read."""
     try:
-        return float(host.read(f"{NOTES_FOLDER}/{node}"))
-    except (OSError, ValueError):
+        return float(_read_note(host, node) or "")
+    except ValueError:
         return None
+
+
+def _read_note(host: Host, node: str) -> str | None:
+    """Return the text of a node's note, which is empty if the disk does not tell it; None if there is no note."""
+    path = f"{NOTES_FOLDER}/{node}"
+    try:
+        return host.call_with_timeout(lambda: host.read(path), what=path, timeout=NOTE_LIMIT_S)
+    except FileNotFoundError:
+        return None
+    except (OSError, CommandError):
+        return ""
 
 
 def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) -> str | None:

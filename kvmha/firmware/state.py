@@ -68,11 +68,10 @@ class GuestFirmware:
         It is empty for a guest that has never run. Raises FirmwareError if the guest has one that cannot be had.
         """
         record = self._query_record()
-        own = self._read_own()
-        generation, files = self._copies.newest()
+        own, base, (generation, files) = self._read_local()
         if (record is None and own.keys() != self._paths.keys()) or (record and record.generation > generation):
             generation, files = self._fetch(generation, files)
-        is_whole_here = own.keys() == self._paths.keys() and self._copies.read_base() > 0
+        is_whole_here = own.keys() == self._paths.keys() and base > 0
         if not files and record is not None and not is_whole_here:
             holders = ", ".join(sorted(node for node in record.copies if node != own_name(self._host)))
             remedy = f"start {holders}" if holders else "restore a backup"
@@ -81,31 +80,36 @@ class GuestFirmware:
             fetched = self._fetch_uncopied()
             return fetched if len(fetched) > len(own) else own, False
         # What libvirt has here may have changed once more since the last copy.
-        is_own_newer = self._copies.read_base() >= generation
+        is_own_newer = base >= generation
         state = {**files, **own} if is_own_newer else {**own, **files}
-        is_old = record is not None and record.generation > max(generation, self._copies.read_base())
+        is_old = record is not None and record.generation > max(generation, base)
         return {name: content for name, content in state.items() if name in self._paths}, is_old
 
     def put_in_place(self) -> int:
         """Give libvirt the newest state for a start; return its generation if the guest had a newer one, else 0."""
-        with self._locked():
+        with self._locked() as lock:
             state, is_old = self.read_current()
-            own = self._read_own()
-            generation = self._copies.newest()[0]
-            if any(state[name] != content for name, content in own.items()):
-                self._keep_replaced(own)
-            user = find_guest_user(self._host)
-            for name, content in state.items():
-                if own.get(name) != content:
-                    self._host.write(self._paths[name], content, mode=0o600)
-                    if name == paths.NVRAM:
-                        # libvirt gives swtpm its files in any case, and QEMU only with dynamic_ownership.
-                        self._host.set_owner(self._paths[name], user.uid, user.gid)
-            if generation > self._copies.read_base():
+            own, base, (generation, _files) = self._read_local()
+            if state != own:
+                self._change_local(lambda: self._replace_own(own, state), lock)
+            if generation > base:
                 # The first copy of the running guest writes it too.
                 with contextlib.suppress(OSError):
-                    self._copies.write_base(generation)
-        return max(generation, self._copies.read_base()) if is_old else 0
+                    self._host.call_in_child(
+                        lambda: self._copies.write_base(generation), what=self._copies.folder, lock=lock
+                    )
+        return max(generation, base) if is_old else 0
+
+    def _replace_own(self, own: Mapping[str, bytes], state: Mapping[str, bytes]) -> None:
+        if any(state[name] != content for name, content in own.items()):
+            self._keep_replaced(own)
+        user = find_guest_user(self._host)
+        for name, content in state.items():
+            if own.get(name) != content:
+                self._host.write(self._paths[name], content, mode=0o600)
+                if name == paths.NVRAM:
+                    # libvirt gives swtpm its files in any case, and QEMU only with dynamic_ownership.
+                    self._host.set_owner(self._paths[name], user.uid, user.gid)
 
     def _keep_replaced(self, own: Mapping[str, bytes]) -> None:
         """Keep libvirt's files. Only those that no copy is known to succeed are worth a start that fails."""
@@ -122,12 +126,7 @@ class GuestFirmware:
         """
         with self._locked() as lock:
             record = self._query_record()
-            # A stop waits for this, and nothing has read these files for long.
-            own, base, (generation, files) = self._host.call_with_timeout(
-                lambda: (self._read_own(), self._copies.read_base(), self._copies.newest()),
-                what="its disk",
-                timeout=self._left() / 2,
-            )
+            own, base, (generation, files) = self._read_local()
             last = record.generation if record is not None else 0
             if not is_trusted and base < last:
                 problem = f"was not started by the cluster, so its {self.what} may be empty"
@@ -145,7 +144,7 @@ class GuestFirmware:
                     self._copies.add(generation, own)
                 self._copies.write_base(generation)
 
-            self._host.call_in_child(keep, what=self._copies.folder, timeout=self._left() / 2, lock=lock)
+            self._change_local(keep, lock)
             return self._spread(generation, own, record)
 
     def replace(self, files: Mapping[str, bytes]) -> dict[str, str]:
@@ -167,6 +166,18 @@ class GuestFirmware:
             yield lock
         finally:
             self._host.unlock(lock)
+
+    def _read_local(self) -> tuple[dict[str, bytes], int, tuple[int, dict[str, bytes]]]:
+        """Return libvirt's files, the generation that they descend from, and this node's newest copy."""
+        return self._host.call_with_timeout(
+            lambda: (self._read_own(), self._copies.read_base(), self._copies.newest()),
+            what="its disk",
+            timeout=self._left() / 2,
+        )
+
+    def _change_local(self, change: Callable[[], None], lock: int | None = None) -> None:
+        """Change this node's files. A change that is late keeps the lock until it ends."""
+        self._host.call_in_child(change, what=f"{self._resource}'s {self.what}", timeout=self._left() / 2, lock=lock)
 
     def _read_own(self) -> dict[str, bytes]:
         present = {name: path for name, path in self._paths.items() if self._host.exists(path)}
@@ -243,7 +254,7 @@ class GuestFirmware:
         answers = [answer for answer in self._query_peers(fetch_newer).values() if isinstance(answer, tuple)]
         newest = max([(generation, files), *answers], key=lambda answer: answer[0])
         if newest[0] > generation:
-            self._copies.add(*newest)
+            self._change_local(lambda: self._copies.add(*newest))
         return newest
 
     def _fetch_uncopied(self) -> dict[str, bytes]:

@@ -115,9 +115,11 @@ def override(stored: StoredDefinition, marks: Sequence[LeftDisk]) -> StoredDefin
 
 def keep(host: Host, new: Sequence[LeftDisk] = (), *, wait_s: float = WRITE_LIMIT_S) -> list[LeftDisk]:
     """Keep new marks and those of the other nodes on this node, publish them, and return all."""
-    own = _read_file(host, PATH)
-    marks = _merge((*own, *_query_nodes(host), *new))
-    if marks != own:
+    own = None
+    with contextlib.suppress(CommandError):
+        own = host.call_with_timeout(lambda: _read_file(host, PATH), what=PATH, timeout=wait_s)
+    marks = _merge((*(own or ()), *_query_nodes(host), *new))
+    if own is not None and marks != own:
         with contextlib.suppress(OSError):
             _write_file(host, marks, wait_s)
     _write_attribute(host, marks)

@@ -162,6 +162,7 @@ STARTED_DOMAINS = File(place=f"{RUN}/VirtualDomain/", content="which resource ha
 MEMORY_CLAIMS = File(place=f"{RUN}/claims/", content="the memory of guests that start", record=TEXT)
 STUCK_QEMUS = File(place=f"{RUN}/stuck-qemu/", content="guests whose QEMU does not answer")
 DUAL_PRIMARIES = File(place=f"{kvmha.DUAL_PRIMARY_MARKS}/", content="replicas that allow two primaries")
+DRBD_CACHE = File(place=f"{RUN}/drbd-cache/", content="DRBD's records, as `/var` has them")
 DRBD_SPARES = File(place=f"{RUN}/drbd-spare/", content="DRBD's records, while `/var` is slow or full")
 LACKS_DATA = File(place=kvmha.LACKS_DATA_MARK, content="for the quorum device: only the peer has current data")
 CLAIMS = File(

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -77,8 +79,30 @@ def test_only_a_fenced_node_that_the_alert_names_is_noted(checkout, tmp_path, li
         "PATH": f"{tmp_path}:{ENVIRON['PATH']}", "CRM_alert_kind": "fencing", "CRM_alert_node": "n3",
         "CRM_alert_rc": "0", "CRM_alert_desc": desc, "power_on": listed,
     }  # fmt: skip
-    subprocess.run([checkout / "handlers" / "power-on"], env=environ, timeout=30, check=False)
+    # The pipe closes when the last process of the handler has ended.
+    argv = ["sh", "-c", '"$0" 3>&1 | cat', checkout / "handlers" / "power-on"]
+    subprocess.run(argv, env=environ, timeout=30, check=False)
     assert (tmp_path / "made").exists() == want
+
+
+@pytest.mark.parametrize("slow", ["mkdir", "sync"])
+def test_a_note_that_waits_for_its_disk_keeps_no_node_off(checkout, tmp_path, slow):
+    handler = tmp_path / "power-on"
+    handler.write_text((checkout / "handlers" / "power-on").read_text().replace("/var/lib/pacemaker", str(tmp_path)))
+    disk = tmp_path / "disk"
+    os.mkfifo(disk)
+    for name, body in ((slow, f"read -r _ < {disk}"), ("sleep", "kill $PPID")):
+        (tmp_path / name).write_text(f"#!/bin/sh\n{body}\n")
+        (tmp_path / name).chmod(0o755)
+    environ = {
+        "PATH": f"{tmp_path}:{ENVIRON['PATH']}", "CRM_alert_kind": "fencing", "CRM_alert_node": "n3",
+        "CRM_alert_rc": "0", "CRM_alert_desc": REBOOTED, "power_on": "n3",
+    }  # fmt: skip
+    try:
+        done = subprocess.run(["sh", handler], env=environ, capture_output=True, timeout=30, check=False)
+    finally:
+        subprocess.run(["tee", disk], input=b"\n", capture_output=True, timeout=30, check=True)
+    assert done.returncode == -signal.SIGTERM, "it has reached the step after the note"
 
 
 def test_a_cluster_that_is_not_there_is_waited_for_and_then_nothing_is_claimed(checkout):

@@ -80,6 +80,7 @@ def test_a_late_write_replaces_no_newer_record(tmp_path, monkeypatch):
 
     host = SlowDisk()
     monkeypatch.setattr(lasting_file, "SPARES", str(tmp_path / "spares"))
+    monkeypatch.setattr(lasting_file, "CACHE", str(tmp_path / "cache"))
     monkeypatch.setattr(lasting_file, "LOCKS", str(tmp_path / "locks"))
     monkeypatch.setattr(lasting_file, "WAIT_S", 0.05)
     lasting_file.write(host, str(record), "behind")
@@ -88,7 +89,23 @@ def test_a_late_write_replaces_no_newer_record(tmp_path, monkeypatch):
     assert (lasting_file.read(host, str(record)), record.exists()) == ("ahead", False)
     (tmp_path / "go").touch()
     assert any(not host.exists(f"{lasting_file.SPARES}{record}") for _ in host.poll(60, 0.01))
-    assert record.read_text() == "ahead"
+    assert record.read_text() == lasting_file.read(host, str(record)) == "ahead"
+
+
+def test_a_read_that_hangs_is_left_to_a_child(tmp_path, monkeypatch):
+    for name in ("SPARES", "CACHE", "LOCKS"):
+        monkeypatch.setattr(lasting_file, name, str(tmp_path / name))
+    host = Host()
+    record = tmp_path / "r0"
+    os.mkfifo(record)
+    lasting_file.load(host, str(record), wait_s=0.05, rereads=False)
+    try:
+        with pytest.raises(TimeoutError):
+            lasting_file.read(host, str(record))
+    finally:
+        record.write_text("ahead")
+    assert any(host.read(f"{lasting_file.CACHE}{record}").endswith("ahead") for _ in host.poll(60, 0.01))
+    assert lasting_file.read(host, str(record)) == "ahead"
 
 
 @pytest.fixture

@@ -166,9 +166,14 @@ def test_the_monitor_of_a_replica_loads_nothing_heavy(checkout, tmp_path):
         f"kvmha.host.PATH = ({str(tmp_path / 'bin')!r}, *kvmha.host.PATH)\n"
         f"kvmha.ocf.state_file.FOLDER = {str(tmp_path / 'run')!r}\n"
         f"kvmha.resources.drbd.peer_data_store.FOLDER = {str(tmp_path / 'kept')!r}\n"
+        f"kvmha.resources.drbd.lasting_file.CACHE = {str(tmp_path / 'cache')!r}\n"
+        f"kvmha.resources.drbd.lasting_file.LOCKS = {str(tmp_path / 'locks')!r}\n"
         f"kvmha.tools.drbd.LOADED = {str(program)!r}\n"
     )
-    code, modules = modules_of(checkout / "agents" / "DRBD", {"drbd_resource": "r0"}, setup)
+    # The first action after a boot fills the cache of /var.
+    modules_of(checkout / "agents" / "DRBD", {"drbd_resource": "r0"}, setup)
+    (tmp_path / "ran").unlink()
+    code, modules = modules_of(checkout / "agents" / "DRBD", {"drbd_resource": "r0"}, f"{setup}del posix.fork\n")
     assert code == 8
     assert not modules & HEAVY
     assert {name for name in modules if name.startswith("kvmha")} <= OF_A_REPLICA

@@ -27,16 +27,16 @@ stuck-qemu-of-nobody:
 stop-reads-firmware-in-time:
   harm: a stop hangs on the disk of the UEFI variables, and its node is fenced
   file: firmware/state.py
-  text: 'own, base, (generation, files) = self._host.call_with_timeout('
-  instead: 'own, base, (generation, files) = (lambda call, **_how: call())('
+  text: 'return self._host.call_with_timeout('
+  instead: 'return (lambda call, **_how: call())('
   tests:
     - unit/firmware/test_state.py::test_the_copy_of_a_stop_gives_up_on_a_disk_that_hangs
 
 probe-reads-record-in-time:
   harm: a probe hangs on /var, and its healthy guest is restarted
   file: resources/virtual_domain/definition.py
-  text: 'agent.host.call_with_timeout(lambda: read_known_guest(agent), what=path, timeout=NOTE_LIMIT_S)'
-  instead: 'read_known_guest(agent)'
+  text: 'agent.host.call_with_timeout(lambda: agent.host.read(path), what=path, timeout=timeout)'
+  instead: 'agent.host.read(path)'
   tests:
     - unit/resources/virtual_domain/test_guest_name.py::test_a_probe_does_not_wait_for_the_record_on_a_disk_that_hangs
 
@@ -941,8 +941,8 @@ newest-needs-fenced-peer:
 record-outlasts-full-var:
   harm: an old record lets a replica be promoted over newer data
   file: resources/drbd/lasting_file.py
-  text: 'in (SPARES + path, path)'
-  instead: 'in (path,)'
+  text: 'if spare is not None:'
+  instead: 'if False:'
   tests:
     - unit/resources/drbd/test_bookkeeping.py::test_a_read_only_var_hides_no_newer_peer
 
@@ -2599,7 +2599,8 @@ standby-stays-off:
 transient-standby-stays-off:
   harm: a node in standby until its reboot gets power while somebody works on it
   file: alert/power_on.py
-  text: ' or transient_standby.is_noted(host, node)'
+  text: 'lambda: transient_standby.is_noted(host, node)'
+  instead: 'lambda: False'
   tests:
     - sim/test_dead_owners.py::test_a_node_in_standby_until_its_reboot_stays_off_too_but_only_once
 

@@ -261,7 +261,8 @@ class DrbdNode:
         return {volume.name for volume in volumes if volume.origin == data_volume(disk) and _is_snapshot(volume)}
 
     def _forget(self, disk: PoolDisk, *paths: str) -> None:
-        records = (f"{root}{folder}/{disk.name}" for root in (lasting_file.SPARES, "") for folder in STATE_FOLDERS)
+        roots = (lasting_file.SPARES, "", lasting_file.CACHE)
+        records = (f"{root}{folder}/{disk.name}" for root in roots for folder in STATE_FOLDERS)
         self.run("sh", "-c", REMOVE_FILES, "sh", *records, *paths)
 
 

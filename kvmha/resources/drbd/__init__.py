@@ -173,7 +173,7 @@ class DRBD(Agent):
             from kvmha.resources.drbd import dual_primary
 
             dual_primary.close(self)
-        for folder in (peer_data_store.FOLDER, FENCE_MARKS, SPLIT_BRAIN_MARKS):
+        for folder in replica_state.LASTING_FOLDERS:
             lasting_file.save_spare(self.host, f"{folder}/{resource}")
         if lasting_file.exists(self.host, f"{FENCE_MARKS}/{resource}"):
             from kvmha.resources.drbd import unfence_peer

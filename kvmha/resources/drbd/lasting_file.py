@@ -5,6 +5,8 @@ to a spare in /run first. One process at a time, the *saver*, takes it to /var, 
 still what it has saved. It goes on when its action has ended, so that no record reaches the disk later than if the
 action had waited. If /var takes no new file, the saver writes over the old one in place, where it outlasts a reboot,
 and the monitor tries again. A file that cannot be read is never taken for an empty one.
+
+Reads can hang as well. So the saver leaves a *cache* of the file in /run, which readers take in its place.
 """
 
 from __future__ import annotations
@@ -20,29 +22,53 @@ if TYPE_CHECKING:
 SPARES = "/run/kvmha/drbd-spare"
 """The path of the file itself follows."""
 
+CACHE = "/run/kvmha/drbd-cache"
+"""The same. Each entry is one of the next three words, a line break, and the file's text."""
+
+PRESENT = "present"
+ABSENT = "absent"
+UNANSWERED = "unanswered"
+
 LOCKS = "/run/kvmha/drbd-locks"
 
 WAIT_S = 3.0
 """Seconds that a change waits for the disk; a monitor has twenty."""
 
+REREAD_S = 0.5
+"""Seconds that a disk has to confirm what is cached."""
+
 
 def exists(host: Host, path: str) -> bool:
     """Tell whether there is such a file, or may be."""
-    return host.may_exist(SPARES + path) or host.may_exist(path)
+    if host.may_exist(SPARES + path):
+        return True
+    state, _ = _read_cache(host, path)
+    return state != ABSENT if state else host.may_exist(path)
 
 
 def read(host: Host, path: str) -> str:
     """Return a file's text; empty if there is none. Raises OSError."""
-    for candidate in (SPARES + path, path):
-        try:
-            return host.read(candidate)
-        except (FileNotFoundError, NotADirectoryError):
-            continue
-        except OSError as error:
-            # Only the error of opening names the file.
-            error.filename = candidate
-            raise
-    return ""
+    spare = _read_existing(host, SPARES + path)
+    if spare is not None:
+        return spare
+    state, text = _read_cache(host, path)
+    if state == UNANSWERED:
+        raise TimeoutError(errno.ETIMEDOUT, "its disk does not answer", path)
+    return text if state else _read_existing(host, path) or ""
+
+
+def load(host: Host, path: str, *, wait_s: float, rereads: bool) -> None:
+    """Have a file cached, so that no read of it waits for the disk; one that ``rereads`` sees changes by hand."""
+    state, _ = _read_cache(host, path)
+    if (state in (PRESENT, ABSENT) and not rereads) or host.exists(SPARES + path):
+        return
+    try:
+        _change_on_disk(host, path, lambda: _renew_cache(host, path), REREAD_S if state else wait_s)
+    except TimeoutError:
+        if not _read_cache(host, path)[0]:
+            _try_to_write(host, CACHE + path, f"{UNANSWERED}\n")
+    except OSError:
+        pass
 
 
 def describe_error(error: OSError) -> str:
@@ -67,7 +93,7 @@ def write(host: Host, path: str, text: str) -> None:
 def remove(host: Host, path: str) -> None:
     """Remove a file. Raises OSError."""
     if exists(host, path):
-        _change_on_disk(host, path, lambda: _remove_existing(host, path), WAIT_S)
+        _change_on_disk(host, path, lambda: _remove_from_disk(host, path), WAIT_S)
         _remove_existing(host, SPARES + path)
 
 
@@ -108,6 +134,8 @@ def _save(host: Host, path: str) -> None:
             if host.read(path).rstrip("\n") != text.rstrip("\n"):
                 host.overwrite(path, text)
             raise
+        finally:
+            _renew_cache(host, path)
         lock = _lock_spare(host, path)
         try:
             if host.read(SPARES + path) == text:
@@ -116,7 +144,53 @@ def _save(host: Host, path: str) -> None:
             host.unlock(lock)
 
 
+def _read_existing(host: Host, path: str) -> str | None:
+    try:
+        return host.read(path)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError as error:
+        # Only the error of opening names the file.
+        error.filename = path
+        raise
+
+
+def _read_cache(host: Host, path: str) -> tuple[str, str]:
+    """Return the state and the text of a file; no state if it is not cached."""
+    try:
+        # A cache that cannot be renewed may be old.
+        host.try_open(CACHE + path, write=True)
+        state, _, text = host.read(CACHE + path).partition("\n")
+    except OSError:
+        return "", ""
+    return state, text
+
+
+def _renew_cache(host: Host, path: str) -> None:
+    """Make the cache equal to the disk, or remove it: then readers meet the disk's own error."""
+    try:
+        text = _read_existing(host, path)
+        state = ABSENT if text is None else PRESENT
+        if _read_cache(host, path) != (state, text or ""):
+            host.write(CACHE + path, f"{state}\n{text or ''}", mode=0o600)
+    except OSError:
+        _drop_cache(host, path)
+
+
+def _drop_cache(host: Host, path: str) -> None:
+    try:
+        host.remove(CACHE + path)
+    except OSError:
+        pass
+
+
+def _remove_from_disk(host: Host, path: str) -> None:
+    _remove_existing(host, path)
+    _renew_cache(host, path)
+
+
 def _write_without_spare(host: Host, path: str, text: str) -> None:
+    _drop_cache(host, path)
     try:
         host.write(path, text, mode=0o600)
     except OSError:

@@ -15,6 +15,7 @@ Two files belong to a replica. The *account* (peer_data_store) outlasts a reboot
 
 from __future__ import annotations
 
+from kvmha import FAILED_DISK_MARKS, FENCE_MARKS, SPLIT_BRAIN_MARKS
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
@@ -34,6 +35,9 @@ if TYPE_CHECKING:
 
 STATE_FILE = "DRBD"
 """The name of a resource's state file below /run, for both agents."""
+
+LASTING_FOLDERS = (peer_data_store.FOLDER, FENCE_MARKS, SPLIT_BRAIN_MARKS, FAILED_DISK_MARKS)
+"""Where a replica has files in /var."""
 
 LOCKS = f"{state_file.FOLDER}/drbd-locks"
 
@@ -111,9 +115,10 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
             update_words(agent, resource, settings)
     named = with_peer_names(unnamed, stored_values)
     replica, mismatched = _without_mismatches(agent, named)
+    is_anyone_away = not all(peer.agrees or peer.is_client for peer in replica.peers)
+    _load_records(agent, resource, is_anyone_away=is_anyone_away)
     previous, why_unread = peer_data_store.try_to_read(agent.host, resource)
     nodes = None
-    is_anyone_away = not all(peer.agrees or peer.is_client for peer in replica.peers)
     if (asks_cluster and is_anyone_away) or peer_data.needs_cluster_view(previous, replica):
         from kvmha.resources.drbd import cluster_nodes
 
@@ -149,6 +154,13 @@ def gather_state(agent: Agent, resource: str, *, asks_cluster: bool = False) -> 
         why_unknown=why_unread if is_anyone_away else "",
         mismatched=mismatched,
     )
+
+
+def _load_records(agent: Agent, resource: str, *, is_anyone_away: bool) -> None:
+    """Cache what the replica has in /var. While its peers are there, only a probe looks at the disk again."""
+    for folder in LASTING_FOLDERS:
+        rereads = agent.env.is_probe or (is_anyone_away and folder == peer_data_store.FOLDER)
+        lasting_file.load(agent.host, f"{folder}/{resource}", wait_s=agent.time_left() / 8, rereads=rereads)
 
 
 def _find_state_error(host: Host, resource: str) -> str:

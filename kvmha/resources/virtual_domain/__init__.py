@@ -182,17 +182,18 @@ class VirtualDomain(Agent):
         status_xml = qemu_process.read_status_xml(self.host, guest)
         disks = qemu_process.parse_disks(status_xml)
         code = codes.SUCCESS
-        firmware_error = ""
-        if qemu_process.may_have_firmware(status_xml):
-            from kvmha.resources.virtual_domain import firmware_watch
-
-            firmware_error = firmware_watch.start_due_copy(self)
         if disks:
             from kvmha.resources.virtual_domain import storage_watch
 
             stall = storage_watch.find_stall(self, status_xml, disks)
             if stall:
                 return self.degraded(f"{guest.label}: {stall}")
+        firmware_error = ""
+        # Only now: these files may lie on the same storage.
+        if qemu_process.may_have_firmware(status_xml):
+            from kvmha.resources.virtual_domain import firmware_watch
+
+            firmware_error = firmware_watch.start_due_copy(self)
         if disks != (started.disks if started is not None else ""):
             if self.param("definition"):
                 from kvmha.resources.virtual_domain.moved_disks import compare

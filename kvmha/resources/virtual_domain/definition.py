@@ -111,12 +111,17 @@ def read_file(agent: VirtualDomain) -> bytes:
         raise OcfError(codes.ERR_GENERIC, f"config={path} could not be read within {timeout:.0f} s") from None
 
 
-def read_known_guest(agent: VirtualDomain) -> GuestIdentity | None:
-    """Return the guest that the file ``config`` defined when this node last read it; None if it never has."""
+def read_known_guest(agent: VirtualDomain, timeout: float) -> GuestIdentity | None:
+    """Return the guest that the file ``config`` defined when this node last read it; None if it never has.
+
+    Raises CommandTimeout.
+    """
+    path = f"{KNOWN_FOLDER}/{agent.env.instance}"
     try:
-        recorded = started_domains.parse(agent.host.read(f"{KNOWN_FOLDER}/{agent.env.instance}"))
+        text = agent.host.call_with_timeout(lambda: agent.host.read(path), what=path, timeout=timeout)
     except OSError:
         return None
+    recorded = started_domains.parse(text)
     return recorded.guest if recorded is not None and recorded.source == agent.source else None
 
 
@@ -127,7 +132,7 @@ def record_known_guest(agent: VirtualDomain, guest: GuestIdentity) -> None:
     path = f"{KNOWN_FOLDER}/{agent.env.instance}"
     text = f"source={agent.source}\nname={guest.name}\nuuid={guest.uuid}\n"
     try:
-        if agent.host.call_with_timeout(lambda: read_known_guest(agent), what=path, timeout=NOTE_LIMIT_S) != guest:
+        if read_known_guest(agent, NOTE_LIMIT_S) != guest:
             agent.host.write_note(path, text)
     except (OSError, CommandTimeout) as error:
         agent.report.log(f"{guest.label}: cannot record its name and UUID: {error}", warning=True)

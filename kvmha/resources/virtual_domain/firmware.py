@@ -70,8 +70,12 @@ def copy_at_stop(agent: VirtualDomain, uuid: str) -> None:
         state = state_file.read(agent.host, STATE_FILE, agent.env.instance)
         state_file.discard(agent.host, STATE_FILE, agent.env.instance)
         files = paths_of(state)
-        if files and uuid and read_stamp(agent.host, files.values()) != state.get("copied"):
-            deadline = agent.host.now() + min(STOP_LIMIT, agent.time_left() / 2)
+        limit = min(STOP_LIMIT, agent.time_left() / 2)
+        deadline = agent.host.now() + limit
+        stamp = agent.host.call_with_timeout(
+            lambda: read_stamp(agent.host, files.values()), what="its disk", timeout=limit / 2
+        )
+        if files and uuid and stamp != state.get("copied"):
             firmware = _firmware(agent, uuid, files, lambda: max(deadline - agent.host.now(), 0.0))
             _log_lacking(agent, firmware, firmware.copy_own(is_trusted="trusted" in state), "")
     except Exception as error:  # whatever it is, a defect of ours included: a stop that fails fences the node

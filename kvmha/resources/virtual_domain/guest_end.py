@@ -42,9 +42,10 @@ def monitor_ended(agent: VirtualDomain, guest: GuestIdentity) -> int:
     """Return the exit code of a recurring monitor for a guest that the cluster has started here, and that is gone."""
     host = agent.host
     label = guest.label
+    path = domain_log.log_path(guest.name)
     try:
-        log = host.read(domain_log.log_path(guest.name))
-    except OSError:
+        log = host.call_with_timeout(lambda: host.read(path), what=path, timeout=agent.time_left() / 3)
+    except (OSError, CommandError):
         return codes.NOT_RUNNING
     ending = domain_log.parse_end_reason(log)
     sender = domain_log.parse_signal_sender(log)

@@ -15,6 +15,7 @@ probes (peer_check.py).
 
 from __future__ import annotations
 
+from kvmha.host import CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest import GuestIdentity
@@ -63,7 +64,12 @@ def current_identity(agent: VirtualDomain, guest: GuestIdentity) -> GuestIdentit
 def find_without_definition(agent: VirtualDomain) -> GuestIdentity | None:
     """Return the running guest that the file defined when it was last read, or else the one with the file's name."""
     running = _find_unclaimed(agent).values()
-    for wanted in (definition.read_known_guest(agent), GuestIdentity(name=_file_name(agent).removesuffix(".xml"))):
+    try:
+        recorded = definition.read_known_guest(agent, agent.time_left() / 4) if running else None
+    except CommandTimeout:
+        # The record may name another guest than the file's name does.
+        return None
+    for wanted in (recorded, GuestIdentity(name=_file_name(agent).removesuffix(".xml"))):
         for guest in running:
             if wanted is not None and qemu_process.is_same_guest(wanted, guest):
                 return guest
@@ -125,7 +131,10 @@ def _may_be_ours(agent: VirtualDomain, guest: GuestIdentity) -> bool:
     records = [started_domains.read(host, agent.env.instance), *started_domains.read_others(host, agent.env.instance)]
     if any(record is not None and qemu_process.is_same_guest(record.guest, guest) for record in records):
         return True
-    recorded = definition.read_known_guest(agent)
+    try:
+        recorded = definition.read_known_guest(agent, agent.time_left() / 4)
+    except CommandTimeout:
+        return True
     if recorded is not None:
         return recorded.name == guest.name
     if not agent.is_definition_absent:

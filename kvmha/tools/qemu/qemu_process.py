@@ -410,6 +410,10 @@ def _identify_stuck(host: Host, pid: int) -> GuestIdentity | None:
     process = host.process(pid)
     if process is None or process.is_kernel:
         return None
+    from kvmha.tools.qemu import control_group
+
+    if control_group.is_of_other_service(host, pid):
+        return None
     raise _make_doubt(pid)
 
 
@@ -439,7 +443,14 @@ def may_be_qemu(exe: str) -> bool:
 
 def is_process_of_guest(host: Host, pid: int, guest: GuestIdentity) -> bool:
     """Tell whether a process is this guest's QEMU now, or may be. Raises CommandTimeout if nothing tells."""
-    process_guest = guest_of_process(host, pid) if pid else None
+    try:
+        process_guest = guest_of_process(host, pid) if pid else None
+    except CommandTimeout:
+        from kvmha.tools.qemu import control_group
+
+        if control_group.is_of_other_domain(host, pid, guest.name):
+            return False
+        raise
     if process_guest is not None and not process_guest.uuid and not guest.name:
         raise _make_doubt(pid)
     return process_guest is not None and is_same_guest(guest, process_guest)

@@ -10,6 +10,7 @@ import pytest
 from kvmha import FENCE_MARKS
 from kvmha.lab.plan import VAGRANT
 from kvmha.tools.drbd import events_argv, statistics
+from kvmha.resources.drbd import lasting_file
 from kvmha.tools.pacemaker import promotion_constraints
 from tests.lab.drbd.pair import CLONE, RESOURCE, allows_two, without_fencing
 from tests.lab.drbd.test_power_cuts import move
@@ -215,5 +216,5 @@ def test_a_constraint_that_a_handler_left_behind_is_removed_by_the_monitor(pair)
     holder = promotion_constraints.parse(pair.run(here, *promotion_constraints.query_argv()).out, RESOURCE).holder
     xml = promotion_constraints.exclusion_xml(RESOURCE, holder, own=here, peer=there)
     pair.run(here, *promotion_constraints.create_argv(xml))
-    pair.run(here, "install", "-D", "/dev/null", f"{FENCE_MARKS}/{RESOURCE}")
+    pair.run(here, "install", "-D", "/dev/null", f"{lasting_file.SPARES}{FENCE_MARKS}/{RESOURCE}")
     pair.wait("the constraint is gone", lambda: not pair.constraints())

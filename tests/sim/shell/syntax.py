@@ -79,7 +79,9 @@ class Parser:
         commands = []
         self.skip_lines()
         while self.peek() not in LIST_ENDS and self.at < len(self.text):
-            commands.append(self.read_and_or())
+            command = self.read_and_or()
+            # What runs in the background is played as if it were quick.
+            commands.append(("subshell", command) if self.accept("&") else command)
             self.accept(";")
             self.skip_lines()
         if closing:

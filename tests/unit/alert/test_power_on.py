@@ -13,7 +13,7 @@ from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon, crm_node, stonith_admin
-from tests.fakes import FakeHost
+from tests.fakes import HANGS, FakeHost
 
 EVENT = {
     power_on.NODE_VARIABLE: "n3", power_on.RC_VARIABLE: "0",
@@ -93,6 +93,13 @@ def test_a_standby_until_the_reboot_is_forgotten_only_while_its_node_is_a_member
 
 def test_it_is_switched_on_where_nothing_can_be_written(host):
     host.refuse_changes()
+    assert power_on.run(EVENT, host) == 0
+    assert ON in host.ran
+
+
+def test_it_is_switched_on_where_its_note_hangs(host, monkeypatch):
+    host.files[f"{power_on.NOTES_FOLDER}/n3"] = HANGS
+    monkeypatch.setattr(host, "remove", host.read)
     assert power_on.run(EVENT, host) == 0
     assert ON in host.ran
 

@@ -275,3 +275,24 @@ def test_copies_that_arrive_incomplete_do_not_push_out_the_whole_one(cluster, mo
         assert "has arrived incomplete" in cluster.run("n1", f"later{number}")["n2"]
     cluster.offline.add("n1")
     assert cluster.start("n2") == ("first", True)
+
+
+@pytest.mark.parametrize("folder", [paths.NVRAM_FOLDER, copies.FOLDER])
+def test_a_start_gives_up_on_a_disk_that_answers_no_read(cluster, folder):
+    cluster.run("n1", "first")
+    files = cluster.hosts["n1"].files
+    files.update({path: HANGS for path in files if path.startswith(folder)})
+    with pytest.raises(CommandTimeout, match="its disk did not answer"):
+        cluster.start("n1")
+
+
+@pytest.mark.parametrize("offline", [set(), {"n2"}], ids=["has its copy", "fetches it"])
+def test_a_start_gives_up_on_a_disk_that_takes_no_write(cluster, monkeypatch, offline):
+    cluster.offline = offline
+    cluster.run("n1", "first")
+    cluster.offline = set()
+    host = cluster.hosts["n2"]
+    host.files["/var"] = HANGS
+    monkeypatch.setattr(host, "write", lambda *_arguments, **_options: host.read("/var"))
+    with pytest.raises(TimeoutError, match="its disk has not answered"):
+        cluster.start("n2")

@@ -11,7 +11,7 @@ from kvmha.resources.virtual_domain import disk_record
 from kvmha.storage import left_disks
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-from tests.fakes import FakeHost
+from tests.fakes import HANGS, FakeHost
 
 XML = """<domain><name>web1</name><uuid>11111111-2222-3333-4444-555555555555</uuid><devices>
 <disk type='file'><source file='/srv/old.raw'/><target dev='vda'/></disk></devices></domain>"""
@@ -55,3 +55,14 @@ def test_a_damaged_or_newer_file_stands_in_no_start_s_way(text):
     host = FakeHost()
     host.write(left_disks.PATH, text)
     assert left_disks.find(host, XML) == []
+
+
+def test_a_file_that_hangs_is_not_replaced_and_the_new_mark_is_published(monkeypatch):
+    host = FakeHost()
+    host.files[left_disks.PATH] = HANGS
+    published = []
+    monkeypatch.setattr(left_disks.attrd_updater, "query_all", lambda *_, **__: {})
+    monkeypatch.setattr(left_disks.attrd_updater, "write", lambda _host, name, *_, **__: published.append(name))
+    marks = left_disks.compare(BEFORE, AFTER)
+    assert left_disks.keep(host, marks) == marks
+    assert (host.files[left_disks.PATH], published) == (HANGS, [left_disks.ATTRIBUTE])

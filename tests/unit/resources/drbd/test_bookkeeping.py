@@ -10,6 +10,7 @@ from kvmha.host import Host
 from kvmha.ocf import state_file
 from kvmha.policy.peer_data import PeerDataAccount, PeerKnowledge
 from kvmha.resources.drbd import lasting_file, peer_data_store, split_brain_mark
+from tests.fakes import HANGS
 
 RECORD = peer_data_store.path("r0")
 
@@ -25,6 +26,10 @@ def make_read_only(host, monkeypatch, folder):
 
     for name in ("write", "overwrite", "remove", "lock"):
         monkeypatch.setattr(host, name, refuse_below(getattr(host, name)))
+    try_open = host.try_open
+    monkeypatch.setattr(
+        host, "try_open", lambda path, *, write: (refuse_below(try_open) if write else try_open)(path, write=write)
+    )
 
 
 def fill(host, monkeypatch, folder):
@@ -131,7 +136,7 @@ def test_a_consistent_replica_is_the_newest_only_if_it_went_on_after_a_fencing(a
 
 def test_a_stop_waits_until_a_slow_disk_has_the_record(act, host, monkeypatch):
     def call_slowly(call, *, what, timeout, lock=None):
-        if timeout < 25:
+        if timeout < 25 and host.exists(lasting_file.SPARES + what):
             raise TimeoutError
         call()
 
@@ -154,3 +159,57 @@ def test_a_jump_of_the_clock_does_not_change_for_how_long_a_peer_is_away(drbd, h
     assert peer_data_store.read(host, "r0").peers[0].count_away_s(host.wall_clock()) == pytest.approx(3, abs=0.1)
     host.files[peer_data_store.BOOT_ID] = b"boot-2\n"
     assert peer_data_store.read(host, "r0").peers == (peer,)
+
+
+def test_a_healthy_monitor_leaves_var_alone_and_makes_no_thread_or_child(act, host, monkeypatch):
+    act("monitor")
+    paths = []
+
+    def note_path(method):
+        return lambda path, *arguments, **options: paths.append(path) or method(path, *arguments, **options)
+
+    for name in ("read_bytes", "exists", "kind", "list_names", "write", "remove"):
+        monkeypatch.setattr(host, name, note_path(getattr(host, name)))
+    monkeypatch.setattr(host, "call_with_timeout", None)
+    assert act("monitor") == 0
+    assert lasting_file.CACHE + RECORD in paths
+    assert not [path for path in paths if path.startswith("/var")]
+
+
+def test_a_node_whose_var_stops_answering_takes_over(act, drbd, host, monkeypatch):
+    act("monitor")
+    write = host.write
+    host.files[RECORD] = HANGS
+    monkeypatch.setattr(host, "write", lambda path, *a, **k: host.read(path) if path == RECORD else write(path, *a, **k))
+    drbd.lose_peer()
+    drbd.cluster["n2"] = "off"
+    assert act("promote") == 0
+
+
+def test_a_record_that_has_never_answered_allows_no_promotion_until_it_does(act, drbd, host):
+    act("monitor")
+    text = host.files[RECORD]
+    host.remove(lasting_file.CACHE + RECORD)
+    host.files[RECORD] = HANGS
+    drbd.lose_peer()
+    drbd.cluster["n2"] = "off"
+    assert (act("monitor"), act("promote")) == (190, 1)
+    host.files[RECORD] = text
+    act("monitor")
+    assert peer_data_store.try_to_read(host, "r0")[1] == ""
+
+
+def test_a_record_that_another_has_changed_counts_while_the_peer_is_away(act, drbd, host):
+    act("monitor")
+    host.files[RECORD] = host.files[RECORD].replace(b"n2 equal", b"n2 ahead")
+    drbd.lose_peer()
+    drbd.cluster["n2"] = "off"
+    assert act("promote") == 1
+
+
+@pytest.mark.parametrize("spoil", [fill, make_read_only])
+def test_a_cache_that_cannot_be_renewed_hides_no_newer_record(act, host, known, monkeypatch, spoil):
+    act("monitor")
+    spoil(host, monkeypatch, "/run")
+    peer_data_store.set_behind_fenced(host, "r0", ("n2",), 5.0)
+    assert known().of("n2").standing == "behind"

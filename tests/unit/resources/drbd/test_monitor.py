@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha import FENCE_MARKS
+from kvmha.resources.drbd import lasting_file
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.ocf import state_file
 from kvmha.resources.drbd import fencing_wait, late_resume
@@ -471,6 +472,6 @@ def test_a_fence_mark_is_looked_into(act, drbd, host, monkeypatch):
     )
     act("monitor")
     assert seen == []
-    host.files[f"{FENCE_MARKS}/r0"] = b""
+    lasting_file.write(host, f"{FENCE_MARKS}/r0", "")
     act("monitor")
     assert seen == ["Secondary"]

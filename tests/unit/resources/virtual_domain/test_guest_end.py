@@ -8,6 +8,7 @@ from kvmha.ocf import codes
 from kvmha.policy.guest_state import CLEAN_SHUTDOWN
 from kvmha.resources.virtual_domain import guest_end
 from kvmha.tools.libvirt import domain_log
+from tests.fakes import HANGS
 from tests.unit.resources.virtual_domain.calls import CONFIG, UUID, call, reason
 
 SIGNAL = "qemu-system-x86_64: terminating on signal 15 from pid {}\n"
@@ -67,3 +68,8 @@ def test_what_may_be_the_work_of_a_watchdog_is_no_clean_shutdown(host, orders, c
     capfd.readouterr()
     assert monitor(host, BY_LIBVIRT, on_shutdown="restart") == codes.NOT_RUNNING
     assert (CLEAN_SHUTDOWN in reason(capfd)) == (not more)
+
+
+def test_a_log_that_hangs_holds_up_no_recovery(host, orders):
+    host.files[domain_log.log_path("web1")] = HANGS
+    assert (call(host, "monitor", interval=10.0, on_shutdown="stop"), orders) == (codes.NOT_RUNNING, [])

@@ -438,3 +438,12 @@ def test_a_probe_does_not_wait_for_the_record_on_a_disk_that_hangs(host, libvirt
     host.files.update({CONFIG: definition().encode(), KNOWN: HANGS})
     libvirt.run_guest()
     assert call(host, "monitor", {"config": CONFIG}) == codes.SUCCESS
+
+
+@pytest.mark.parametrize(("is_any_running", "code"), [(False, codes.SUCCESS), (True, codes.ERR_GENERIC)])
+def test_a_record_that_hangs_is_not_taken_for_none(host, libvirt, is_any_running, code):
+    host.files.pop(CONFIG, None)
+    host.files[KNOWN] = HANGS
+    if is_any_running:
+        libvirt.run_guest("shop", OTHER)
+    assert (call(host, "stop"), host.killed) == (code, [])

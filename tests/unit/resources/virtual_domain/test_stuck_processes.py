@@ -5,10 +5,13 @@ from __future__ import annotations
 import pytest
 
 from kvmha.host import UNREADABLE, Process
+from kvmha.ocf import state_file
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain import VirtualDomain, firmware_watch
+from kvmha.tools.qemu import control_group
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
+from tests.fakes import HANGS
 from tests.unit.resources.virtual_domain.test_stop import CONFIG, UUID, Stop, reason
 
 QEMU = "/usr/bin/qemu-system-x86_64"
@@ -72,3 +75,41 @@ def test_such_a_qemu_does_not_fail_the_monitor_of_a_guest_that_runs(host, libvir
 def test_a_main_loop_that_waits_and_answers_is_well(host, libvirt):
     host.states[libvirt.run_guest().pid] = Process(state="D", threads=3)
     assert monitor(host) == 0
+
+
+@pytest.mark.parametrize(
+    ("group", "code"),
+    [
+        (r"0::/machine.slice/machine-qemu\x2d3\x2ddb1.scope/libvirt/emulator", 0),
+        (r"0::/machine.slice/machine-qemu\x2d3\x2dweb10.scope", 0),
+        (r"0::/machine.slice/machine-qemu\x2d3\x2dweb.scope", 0),
+        ("0::/machine/qemu-3-db1.libvirt-qemu/emulator", 0),
+        ("0::/system.slice/bacula-fd.service", 0),
+        (r"0::/machine.slice/machine-qemu\x2d3\x2dweb1.scope/libvirt/emulator", 1),
+        ("0::/machine/qemu-3-web-1.libvirt-qemu", 1),
+        ("1:name=systemd:/system.slice/cron.service\n4:cpu:/machine/qemu-3-web1.libvirt-qemu/emulator", 1),
+        ("0::/system.slice/virtqemud.service", 1),
+        ("0::/user.slice/user-0.slice/session-4.scope", 1),
+        ("0::/", 1),
+    ],
+)
+def test_a_control_group_can_clear_a_qemu_but_gets_none_killed(host, group, code):
+    stick(host, 77)
+    host.files["/proc/77/cgroup"] = f"{group}\n".encode()
+    assert (Stop(host).code, monitor(host), host.killed) == (code, 1 if code else 7, [])
+
+
+def test_a_name_that_libvirt_has_cut_may_be_the_guests(host):
+    name = "a_long.name-" * 8
+    host.files["/proc/77/cgroup"] = f"0::/machine/qemu-3-{name.replace('_', '')[:57]}.libvirt-qemu\n".encode()
+    assert [control_group.is_of_other_domain(host, 77, each) for each in (name, "", f"x{name}")] == [False, False, True]
+
+
+def test_a_stop_does_not_wait_for_the_disk_of_the_firmware(host, libvirt, monkeypatch):
+    libvirt.run_guest()
+    host.files["/var/nvram"] = HANGS
+    state_file.write(host, firmware_watch.STATE_FILE, "web1", {f"{firmware_watch.FILE}nvram": "/var/nvram"})
+    monkeypatch.setattr(host, "changed_at", lambda path: host.size(path) if path == "/var/nvram" else 0.0)
+    started_at = host.now()
+    assert Stop(host).code == 0
+    assert host.now() - started_at >= 1, "it has met the disk"
