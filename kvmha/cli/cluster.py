@@ -8,26 +8,22 @@ from kvmha.cli.output import start_report
 from kvmha.cluster.description import cluster_yaml, description_text, output_folder, render, stored_description
 from kvmha.cluster.facts import facts_from_files, first_description
 from kvmha.cluster.state.cluster_source import read_text_file
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.host import CommandError, Host
+from kvmha.host import Host
 from kvmha.remedy import advise
 from kvmha.tools.corosync import corosync_conf
-from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 
 def show_description(args: argparse.Namespace, host: Host) -> int:
     """Print the description that was applied last. Raises UserError if there is none."""
-    try:
-        configuration = cib.query(host)
-    except CommandError as error:
-        raise no_answer_error(error) from None
+    live = LiveCluster(host).require()
     if args.draft:
-        facts = facts_from_files(conf=read_text_file(host, corosync_conf.PATH), cib=configuration)
+        facts = facts_from_files(conf=read_text_file(host, corosync_conf.PATH), cib=live.text)
         assert facts.ring is not None
         print(first_description.draft(facts, facts.ring), end="")
         return 0
-    text = stored_description.read_text(cib.parse(configuration))
+    text = stored_description.read_text(live.records)
     if text is None:
         raise UserError(
             "no description in the cluster",

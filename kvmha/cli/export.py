@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.output import start_report
 from kvmha.cluster.description import output_folder
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.guests import export
 from kvmha.host import Host
 from kvmha.tools.kubevirt import manifests
@@ -14,7 +14,7 @@ from kvmha.tools.kubevirt import manifests
 
 def export_guest(args: argparse.Namespace, host: Host) -> int:
     """Write the files, and print what they lack and what to do with them."""
-    made = export.export_guest(host, query_cluster(host), args.guest)
+    made = export.export_guest(host, LiveCluster(host).require().document, args.guest)
     output_folder.write(host, args.kubevirt, made.files, export.file_mode, option="--kubevirt", is_dry_run=args.dry_run)
     folder = args.kubevirt.rstrip("/")
     if not args.json:

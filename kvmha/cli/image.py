@@ -8,12 +8,12 @@ import json
 
 from kvmha import decision_journal
 from kvmha.actions.command_frame.secret_input import read_secret
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.images import catch_up, downloads, inventory, node_copies, sources
 from kvmha.actions.images.add import ImageOrder, add_image
 from kvmha.actions.images.remove import remove_image
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.formats import format_bytes
@@ -87,7 +87,7 @@ def work_at_node(args: argparse.Namespace, host: Host) -> int:
     elif args.catch_up:
         errors = catch_up.catch_up(host, print)
     else:
-        print(json.dumps(plain(node_copies.read_own(host, query_cluster(host).records))))
+        print(json.dumps(plain(node_copies.read_own(host, LiveCluster(host).require().records))))
     for error in errors:
         print_progress(f"kvmha: {error}")
     return 1 if errors else 0

@@ -166,7 +166,7 @@ def test_a_restart_that_is_killed_leaves_no_guest_stopped(cluster, moment):
     killer = (
         "import os; from kvmha.cli.main import main; from kvmha.tools.pacemaker import cib\n"
         f"edit, left = cib.apply_edit, [0] * {1 if moment == 'stopping' else 0}\n"
-        "cib.apply_edit = lambda *given: (edit(*given), left.pop() if left else os.kill(os.getpid(), 9))\n"
+        "cib.apply_edit = lambda *args, **how: (edit(*args, **how), left.pop() if left else os.kill(os.getpid(), 9))\n"
         f"main(['guest', 'restart', '{NAME}'])"
     )
     assert cluster.run("n1", "python3", "-c", killer, ok=None).rc != 0

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
@@ -59,7 +60,7 @@ def read_description(host: Host) -> ClusterDescription | None:
 
 
 def _read_cluster(host: Host) -> tuple[cib.Document, ClusterDescription | None]:
-    document = cib.query_document(host, timeout=CLUSTER_TIMEOUT_S)
+    document = LiveCluster(host, timeout=CLUSTER_TIMEOUT_S).document
     described, _problems = cluster_source.read_applied_description(document.records)
     if described is None:
         described, _problems = cluster_source.read_node_description(host, document.root)
@@ -91,7 +92,7 @@ def record_failure(host: Host, guest: str, reason: str) -> None:
 
 def record_change(host: Host, guest: str) -> None:
     """Have the cluster keep that the last backup is no longer what a stopped guest has. Raises CommandError."""
-    cib.apply_edit(host, lambda root: stopped_backups.mark_changed(root, guest), timeout=CLUSTER_TIMEOUT_S)
+    LiveCluster(host).edit(lambda root: stopped_backups.mark_changed(root, guest), timeout=CLUSTER_TIMEOUT_S)
 
 
 def record_proof(host: Host, guest: str, proof: ProofRecord) -> None:
@@ -173,4 +174,4 @@ def _edit(host: Host, change: Callable[[dict[str, str]], dict[str, str]]) -> Non
         }
         own_properties.write(root, BLOCK, kept)
 
-    cib.apply_edit(host, edit, timeout=CLUSTER_TIMEOUT_S)
+    LiveCluster(host).edit(edit, timeout=CLUSTER_TIMEOUT_S)

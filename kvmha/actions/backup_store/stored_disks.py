@@ -9,6 +9,7 @@ from kvmha.actions.backup_store.stored_pieces import STEP, PieceReader, read_fil
 from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
 from kvmha.actions.guest_data import guest_files
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandError, Host
@@ -19,7 +20,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.domain.disks import Disk
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.restic import Restic
 
@@ -130,7 +130,7 @@ def read_firmware(host: Host, restic: Restic, backup: Backup) -> Mapping[str, by
 
     Raises UserError for variables that must not be used, and CommandError.
     """
-    if not parse_paths(read_definition(host, cib.query_document(host), backup.guest)):
+    if not parse_paths(read_definition(host, LiveCluster(host).document, backup.guest)):
         return None
     files = read_files(restic, backup)
     guest_files.refuse_firmware(backup, files)
@@ -141,7 +141,7 @@ def restore_firmware(host: Host, guest: str, files: Mapping[str, bytes] | None) 
     """Give a stopped guest what ``read_firmware`` has returned; return what to know. Raises CommandError."""
     if files is None:
         return []
-    document = cib.query_document(host)
+    document = LiveCluster(host).document
     try:
         params = find_params(document, guest)
         definition = read_definition(host, document, guest)

@@ -8,6 +8,7 @@ from functools import partial
 
 from kvmha.actions.command_frame import claims, tasks, unfinished
 from kvmha.actions.command_frame.tasks import Task
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
@@ -18,7 +19,6 @@ from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.record import Record
 from kvmha.remedy import advise, join
 from kvmha.store.decoding import from_plain
-from kvmha.tools.pacemaker import cib
 
 
 class TaskList(Record):
@@ -54,7 +54,7 @@ def gather(access: NodeAccess, guest: str, limit: int) -> TaskList:
     with contextlib.suppress(CommandError, UserError):
         if others:
             held = claims.query(access)
-            left += unfinished.find(cib.query_document(access.host), [guest] if guest else None)
+            left += unfinished.find(LiveCluster(access.host).document, [guest] if guest else None)
     found += _as_tasks(claim for claim in held if claim.node in unreached)
     return TaskList(
         tasks=_select(found, guest, limit), unreached=unreached, unfinished=unfinished.list_left(left, held)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from kvmha.actions.admission.safety import query_status
 from kvmha.cluster.state import cluster_source, stopped_resources
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 from kvmha.policy.cluster_snapshot import REDUCED, ClusterSnapshot, Resource
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
-from kvmha.tools.pacemaker import cib, promotion_constraints, rest
+from kvmha.tools.pacemaker import promotion_constraints
 from kvmha.tools.pacemaker.cib import Element, node_status, target_role
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
 from kvmha.tools.pacemaker.crm_mon import ResourceStatus
@@ -44,20 +44,21 @@ def wait_for_start(host: Host, guest: str, *, timeout: float, may_be_stopped: bo
     With ``may_be_stopped`` it is no error if the configuration keeps it stopped.
     """
     # Only a good end is taken from the quick look: what a failure needs may still be on its way.
-    if (document := rest.wait_briefly(host)) is not None:
-        seen = query_status(host).resource(guest)
-        resource = document.records.resource(guest)
+    live = LiveCluster(host)
+    if live.wait_for_rest():
+        seen = live.status.resource(guest)
+        resource = live.records.resource(guest)
         if seen is not None and resource is not None and not seen.is_failed and not seen.pending:
             if seen.nodes:
                 return Start(node=seen.nodes[0])
-            if may_be_stopped and target_role.is_stopped(document.records, resource):
+            if may_be_stopped and target_role.is_stopped(live.records, resource):
                 return Start()
     if may_be_stopped:
         down = stopped_resources.wait_for_stopped(host, timeout=timeout)
         reason = next((resource.said for resource in down if resource.name == guest), "")
     else:
         reason = stopped_resources.wait_for_resource(host, guest, timeout=timeout)
-    seen = query_status(host).resource(guest)
+    seen = live.refresh_status().resource(guest)
     if seen is None or not seen.nodes:
         return Start(error=reason or ("" if may_be_stopped else _describe_failure(guest)))
     return Start(error=reason or _describe_failure(guest)) if seen.is_failed else Start(node=seen.nodes[0])
@@ -79,7 +80,7 @@ def wait_until_running(host: Host, guest: str, *, timeout: float) -> Start:
     """Return a guest's node as soon as it runs, without waiting for what else the cluster does."""
     calm_since = host.now()
     for _ in _poll(host, timeout):
-        status = query_status(host)
+        status = LiveCluster(host).status
         seen = status.resource(guest)
         if seen is not None and len(seen.nodes) == 1 and not seen.pending and not seen.is_failed:
             return Start(node=seen.nodes[0])
@@ -117,7 +118,7 @@ def wait_until_stopped(
             may_act = snapshot.is_quorate is True
         else:
             # Without quorum the cluster stops all guests.
-            seen = query_status(host).resource(guest)
+            seen = LiveCluster(host).status.resource(guest)
             may_act = True
             reason = _describe_activity(seen) if seen is not None else ""
         if seen is not None:
@@ -137,10 +138,10 @@ def gather_snapshot(host: Host, guest: str) -> ClusterSnapshot:
     snapshot = cluster_source.gather_live_snapshot(host)
     if snapshot.is_fencing_on or all(node.is_online for node in snapshot.nodes):
         return snapshot
-    text = cib.query(host)
-    absent = promotion_constraints.parse_absent_nodes(text, guest)
+    live = LiveCluster(host)
+    absent = promotion_constraints.parse_absent_nodes(live.text, guest)
     # Guests that are nodes run no guests.
-    absent += tuple(resource.meta.get("remote-node", "") for resource in cib.parse(text).primitives())
+    absent += tuple(resource.meta.get("remote-node", "") for resource in live.records.primitives())
     nodes = (
         node if node.is_online or node.name in absent else node.replace(is_unclean=True) for node in snapshot.nodes
     )

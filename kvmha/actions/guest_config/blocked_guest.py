@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.actions.admission import safety
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 from kvmha.policy.scheduler_plan import PlannedChange
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, node_clocks, probes
@@ -61,16 +61,16 @@ class BlockedGuest:
             if stays:
                 self._add_stay(root)
 
-        cib.apply_edit(self._host, prepare)
+        LiveCluster(self._host).edit(prepare)
         if self.end_block(is_gone=is_gone):
-            cib.apply_edit(self._host, functools.partial(move_constraint.remove, resource=self._name))
+            LiveCluster(self._host).edit(functools.partial(move_constraint.remove, resource=self._name))
 
     def end_block(self, *, is_gone: bool = False) -> bool:
         """Have all nodes probe the guest; False if it is shut down instead, as its node is shutting down.
 
         ``is_gone``: the source has no process of it, so another node may.
         """
-        status = safety.query_status(self._host)
+        status = LiveCluster(self._host).status
         if any(node.name == self._source and node.is_shutting_down for node in status.nodes):
             self.shut_down()
             return False
@@ -84,7 +84,7 @@ class BlockedGuest:
 
     def shut_down(self) -> None:
         """Have the cluster stop the guest on both nodes, and start it wherever it may run."""
-        cib.apply_edit(self._host, self.lift_block)
+        LiveCluster(self._host).edit(self.lift_block)
 
     def lift_block(self, root: Element) -> None:
         """Do the same within an edit."""

@@ -19,6 +19,7 @@ from kvmha.actions.guest_data.live_cluster import find_params, read_definition
 from kvmha.actions.pools import held_disks
 from kvmha.actions.pools.folder_storage import AFTER_A_DEATH
 from kvmha.cluster.state.guest_processes import libvirt_uri
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
@@ -31,7 +32,6 @@ from kvmha.storage import layers
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import Disk, parse_hard_disks
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, kept_stopped
 from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 from kvmha.tools.qemu import qemu_nbd, qemu_process
@@ -90,7 +90,7 @@ def _strip_layers(host: Host, disk: Disk) -> Disk:
 
 def refuse_running(host: Host, snapshot: ClusterSnapshot, guest: str) -> None:
     """Raise UserError if a guest runs, also unknown to the cluster, or the cluster may start it."""
-    document = cib.query_document(host)
+    document = LiveCluster(host).document
     identity = parse_identity(read_definition(host, document, guest).encode())
     _refuse_running(host, snapshot, guest, find_params(document, guest), identity, runs_here=False)
 
@@ -118,7 +118,7 @@ def _check_guest(
     host: Host, snapshot: ClusterSnapshot, guest: str, targets: Mapping[str, int], *, runs_here: bool
 ) -> dict[str, Disk]:
     """Return the guest's disks by target. Raises UserError if it may run, or these targets cannot be restored."""
-    document = cib.query_document(host)
+    document = LiveCluster(host).document
     params = find_params(document, guest)
     definition = read_definition(host, document, guest)
     identity = parse_identity(definition.encode())
@@ -272,7 +272,7 @@ def write_disks(
     refuse_locked(host, disks)
     had_changed = operation.has_changed
     watch = stopped_disks.StartWatch(host, guest, is_restore=True)
-    before = cib.query_document(host).root
+    before = LiveCluster(host).root
     note = kept_stopped.read_stop_note(before, guest)
     undo = kept_stopped.find_way_back(before, guest)
     targets = ",".join(disk.target for disk in disks)
@@ -351,4 +351,4 @@ def keep_stopped(host: Host, guest: str, note: str, snapshot: str = "", undo: Un
         if note:
             kept_stopped.stop_resources(root, [guest], note=note, snapshot=snapshot, undo=undo)
 
-    cib.apply_edit(host, edit)
+    LiveCluster(host).edit(edit)

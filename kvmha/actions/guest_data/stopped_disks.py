@@ -15,12 +15,12 @@ from kvmha.actions.guest_data.disk_identity import identify_stopped
 from kvmha.actions.guest_data.guest_files import read_stopped_guest_files
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.actions.pools import held_disks
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.remedy import with_remedy
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import Disk, parse_hard_disks
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element
 from kvmha.tools.qemu import qemu_block, qemu_nbd
 
@@ -114,7 +114,7 @@ class StartWatch:
         self._next = host.now() + QUERY_INTERVAL
 
     def _read_cluster(self) -> Element:
-        live = cib.query_document(self._host)
+        live = LiveCluster(self._host).document
         if not self._is_restore and (work := unfinished.find_obstacle(live, "backup run", self._guest)):
             raise ViewInterruptedError(self._guest, with_remedy(f"cannot be backed up: {work.said}", work.remedy))
         return live.root

@@ -9,9 +9,10 @@ from kvmha.actions.pools import held_disks
 from kvmha.cluster.description import render
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.remedy import advise, with_remedy
-from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, promotion_constraints
+from kvmha.tools.pacemaker import cib, crm_resource, promotion_constraints
 from kvmha.tools.pacemaker.cib import Element, editor, kept_stopped
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
@@ -42,11 +43,9 @@ def start_on(
     But QEMU has the device open while it copies a disk, so on a node that both leave the disk stops last.
     """
     name = described.drbd[0].name
-    was_configured = False
     wanted = cib.load(render.render_drbd(described)).root
 
-    def edit(root: Element) -> None:
-        nonlocal was_configured
+    def edit(root: Element) -> bool:
         was_configured = is_configured(root, name)
         kept_stopped.cancel_removal(root, (drbd_clone_id(name),))
         if not was_configured:
@@ -68,9 +67,9 @@ def start_on(
             editor.replace_or_append(
                 root, editor.find_or_add_section(root, "constraints"), root.makeelement("rsc_order", last)
             )
+        return was_configured
 
-    cib.apply_edit(host, edit)
-    if was_configured:
+    if LiveCluster(host).edit(edit):
         forget_failures(host, drbd_clone_id(name))
     _wait_until_usable(host, described, node)
 
@@ -96,7 +95,7 @@ def _wait_until_usable(host: Host, described: ClusterDescription, node: str) -> 
     calm_since = None
     is_ready = False
     for _ in host.poll(WAIT_S, POLL_S):
-        status = crm_mon.query_again(host, timeout=TIMEOUT_S)
+        status = LiveCluster(host, timeout=TIMEOUT_S).status
         is_ready = is_usable(status, name, node)
         peers = (each for each in status.nodes if each.name in replicas and each.is_online and not each.is_standby)
         # After a cleanup the device counts as stopped until it is probed, and a guest that is tied to it would restart.
@@ -133,12 +132,13 @@ def find_dependents(root: Element, name: str) -> list[str]:
 
 def remove(host: Host, name: str) -> None:
     """Stop the clone of a disk that nothing has open, and take it out of the cluster. Raises CommandError."""
-    cib.apply_edit(host, lambda root: kept_stopped.stop_resources(root, (drbd_clone_id(name),)))
-    for _ in host.poll(WAIT_S, POLL_S):
-        own = find_devices(crm_mon.query_again(host, timeout=TIMEOUT_S), name)
-        if not any(each.nodes or each.pending for each in own):
-            break
-    else:
+
+    def is_stopped(live: LiveCluster) -> bool:
+        return not any(each.nodes or each.pending for each in find_devices(live.status, name))
+
+    live = LiveCluster(host, timeout=TIMEOUT_S)
+    live.edit(lambda root: kept_stopped.stop_resources(root, (drbd_clone_id(name),)))
+    if not live.wait_until(is_stopped, WAIT_S, POLL_S):
         raise CommandError(
             (f"{name}:",),
             with_remedy("the cluster has not stopped the disk's resources", "see " + advise("kvmha status")),
@@ -148,7 +148,7 @@ def remove(host: Host, name: str) -> None:
         for element in list(_find_parts(root, name)):
             editor.remove(element)
 
-    cib.apply_edit(host, edit)
+    live.edit(edit)
 
 
 def _find_parts(root: Element, name: str) -> Iterator[Element]:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha import DRBD_MAJOR, HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX, running_command
-from kvmha.actions.admission import safety
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, advise_again
 from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.nodes import relayed_messages
@@ -23,7 +23,7 @@ from kvmha.remedy import about, advise
 from kvmha.resources.drbd import held_role
 from kvmha.tools import drbd
 from kvmha.tools.domain.disks import Disk
-from kvmha.tools.pacemaker import attrd_updater, cib, promotion_constraints
+from kvmha.tools.pacemaker import attrd_updater, promotion_constraints
 from kvmha.tools.pacemaker.cib import comparisons
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ STEP = ("kvmha", "drbd", "promote")
 def choose_held(host: Host, resources: Iterable[str]) -> list[str]:
     """Return those resources whose Primary role a guest or a command holds. Raises CommandError."""
     names = list(dict.fromkeys(filter(None, resources)))
-    text = cib.query(host) if names else ""
+    text = LiveCluster(host).text if names else ""
     holders = ((name, promotion_constraints.parse(text, name).holder) for name in names)
     return [name for name, holder in holders if holder is not None and holder.is_held]
 
@@ -62,9 +62,10 @@ def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> 
     held = choose_held(host, resources)
     if not held:
         return held
-    status = safety.query_status(host)
-    node = node or safety.own_node(host, status)
-    compared = comparisons.read(cib.query_document(host).records)
+    live = LiveCluster(host)
+    status = live.status
+    node = node or live.here
+    compared = comparisons.read(live.records)
     for name in held:
         if name in compared and node in compared[name].lacking_kib:
             raise UserError(about(name, f"its replica on {node} lacks data"), advise(f"kvmha drbd mend {name}"))

@@ -13,6 +13,7 @@ from kvmha.actions.pools import new_replica
 from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.actions.replication import verify
 from kvmha.cluster.description import primary_role
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
@@ -26,7 +27,6 @@ from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 
 TIMEOUT_S = 60.0
@@ -51,11 +51,11 @@ def mend(
 
     ``confirm`` gets the question before data are overwritten by zeros.
     """
-    guests = list_guests(cib.query_document(host).records, resource)
+    guests = list_guests(LiveCluster(host).records, resource)
     with operate(
         host, "drbd mend", *guests, kind=READ, details=resource, is_dry_run=is_dry_run, is_background=is_background
     ) as operation:
-        live = operation.check_unfinished(cib.query_document(host)).records
+        live = operation.check_unfinished(LiveCluster(host).document).records
         local = LocalReplica(host, resource)
         last = comparisons.read(live).get(resource)
         if last is None or not last.differs_kib:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import last_equal
 from kvmha.alert import configuration_version
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.ocf import state_file
@@ -172,7 +173,7 @@ def _query_cluster(host: Host) -> crm_mon.ClusterStatus | None:
     """Return the cluster's status, None on a node without a cluster. Raises UserError if it does not answer."""
     trouble = "no answer yet"
     try:
-        status = crm_mon.query(host, timeout=COMMAND_TIMEOUT_S)
+        status = LiveCluster(host, timeout=COMMAND_TIMEOUT_S).find_status()
         if status is not None:
             return status
     except CommandMissing:

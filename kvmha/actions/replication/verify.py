@@ -14,6 +14,7 @@ from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import page_comparison, replica_checks, resync, storage_report
 from kvmha.actions.replication.resync import OnProgress
 from kvmha.actions.replication.storage_report import StorageCheck
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
 from kvmha.policy import replica_comparison, resync_progress
 from kvmha.policy.formats import format_duration, format_kib
@@ -27,9 +28,7 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.resources.drbd.local_replica import LocalReplica, local_replicas, not_up_error
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
 ESTABLISHED: Final = "Established"
 """DRBD's state of an idle replication."""
@@ -151,7 +150,7 @@ def compare(host: Host, resource: str, on_progress: OnProgress) -> Comparison:
 def _query_cluster(host: Host) -> Cib | None:
     """Return the cluster's configuration; None if this node runs no cluster."""
     with contextlib.suppress(CommandFailed, CommandMissing):
-        return cib.query_document(host).records
+        return LiveCluster(host).records
     return None
 
 
@@ -168,7 +167,7 @@ def _store(host: Host, comparison: Comparison, disk: PoolDisk | None, last: Repl
 def store_result(host: Host, resource: str, result: ReplicaComparison) -> None:
     """Write a result into the cluster's configuration, as soon as nothing migrates. Raises CommandError."""
     for _ in host.poll(QUIET_TIMEOUT_S, 10.0):
-        if apply_when_quiet(host, lambda root: comparisons.write(root, resource, result)):
+        if LiveCluster(host).edit_when_quiet(lambda root: comparisons.write(root, resource, result)):
             return
     raise CommandError((f"{resource}:",), "its comparison is not recorded, as migrations do not end")
 

@@ -6,15 +6,15 @@ import contextlib
 from collections.abc import Callable, Iterator
 
 from kvmha import alert
-from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.actions.replication import mend, verify
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import replica_comparison
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.pacemaker import cib, consent
+from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import comparisons, pool_disks
 
 ALERT = "replicas-differ"
@@ -59,9 +59,8 @@ def _list_own(host: Host) -> list[str]:
     names = verify.list_own_resources(host)
     if not names:
         return []
-    document = cib.query_document(host)
-    status = safety.query_status(host)
-    own = (each for each in document.records.primitives() if consent.may_act(document, status, each.id))
+    live = LiveCluster(host)
+    own = (each for each in live.records.primitives() if consent.may_act(live.document, live.status, each.id))
     allowed = {each.params.get("drbd_resource") for each in own}
     return [name for name in names if name in allowed and not verify.plan_comparison(host, name).trouble]
 
@@ -70,7 +69,7 @@ def _list_due(host: Host) -> list[str]:
     names = _list_own(host)
     if not names:
         return []
-    live = cib.query_document(host).records
+    live = LiveCluster(host).records
     disks = pool_disks.read(live)
     last = comparisons.read(live)
     unproven = [name for name in names if replica_comparison.is_unproven(disks.get(name), last.get(name))]
@@ -82,18 +81,16 @@ def _list_due(host: Host) -> list[str]:
 
 def _list_mendable(host: Host) -> list[tuple[str, str]]:
     """Return the resources that no person has to choose for, each with its guest, which runs here."""
-    live = cib.query_document(host).records
-    differing = {name: last for name, last in comparisons.read(live).items() if last.lacking_kib}
+    live = LiveCluster(host)
+    differing = {name: last for name, last in comparisons.read(live.records).items() if last.lacking_kib}
     if not differing:
         return []
-    status = safety.query_status(host)
-    here = safety.own_node(host, status)
-    running = {each.name for each in status.resources if each.nodes == (here,)}
+    running = {each.name for each in live.status.resources if each.nodes == (live.here,)}
     return [
         (name, guest)
         for name in _list_own(host)
-        if name in differing and replica_comparison.is_mended_unasked(differing[name], here)
-        for guest in mend.list_guests(live, name)[:1]
+        if name in differing and replica_comparison.is_mended_unasked(differing[name], live.here)
+        for guest in mend.list_guests(live.records, name)[:1]
         if guest in running
     ]
 

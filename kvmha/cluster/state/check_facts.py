@@ -14,6 +14,7 @@ from kvmha.cluster.facts.from_files import drbd_facts
 from kvmha.cluster.facts.records import definition_path
 from kvmha.cluster.state import constraint_trial, node_facts, own_facts
 from kvmha.cluster.state.cluster_source import read_applied_description, read_text_file
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.node_query import PEER_TIMEOUT_S, query_node, read_facts_file
 from kvmha.errors import UserError, cannot_read, no_such
 from kvmha.host import CommandError, Host
@@ -26,7 +27,6 @@ from kvmha.remedy import about, advise
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
-from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import cluster_report
 
 MEASURE_TIMEOUT_S = 600.0
@@ -95,7 +95,7 @@ def gather_hosts_facts(
     cib = None
     with contextlib.suppress(CommandError):
         # Without the cluster, this node's copy of the CIB serves as well.
-        cib = cib_reader.query(host)
+        cib = LiveCluster(host).text
     configuration = own_facts.read_configuration(host, None, cib)
     access = NodeAccess(host, own_name(host, configuration.node_names))
     for name in others:
@@ -149,7 +149,7 @@ def _gather_live_facts(
         conf = host.read(corosync_conf.PATH)
     except OSError as error:
         raise cannot_read(corosync_conf.PATH, error, "run it as root on a node of the cluster") from error
-    cib = cib_reader.query(host)
+    cib = LiveCluster(host).text
     configuration = own_facts.read_configuration(host, conf, cib)
     own = own_name(host, configuration.node_names)
     by_node = {node.node: node for node in from_files}

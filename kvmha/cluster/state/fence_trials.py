@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.facts import Facts, facts_from_files, fence_levels
 from kvmha.cluster.facts.fence_times import fence_timeout, options_digest
 from kvmha.cluster.facts.records import FenceDevice
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
 from kvmha.policy import fencing_levels, fencing_proof, level_proofs, level_tests
@@ -22,7 +23,6 @@ from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.remedy import about, advise
 from kvmha.tools.fencing import agent_errors, fence_agent
 from kvmha.tools.fencing.fence_agent import Metadata
-from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_attribute
 from kvmha.tools.pacemaker.cib import parse_timeout_ms
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -42,7 +42,7 @@ CLUSTER_LIMIT = 20.0
 
 def gather_facts(host: Host) -> Facts:
     """Return the running cluster's configuration. Raises CommandError, UserError."""
-    return facts_from_files(cib=cib_reader.query(host), cib_source="live", source="live")
+    return facts_from_files(cib=LiveCluster(host).text, cib_source="live", source="live")
 
 
 def fence_paths(facts: Facts) -> tuple[FencePath, ...]:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kvmha.cluster.state.guest_identity import read_guest_identity
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, Host
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.systemd.cluster_log import LogLine
 
 CLAIMS = "Setting kvmha-claims["
@@ -18,7 +18,7 @@ def select_guest_lines(host: Host, name: str, lines: tuple[LogLine, ...]) -> tup
     """
     names = {name}
     try:
-        live = cib.parse(cib.query(host))
+        live = LiveCluster(host).records
         names |= set(filter(None, read_guest_identity(host, live, name)))
         is_known = live.resource(name) is not None
     except (CommandError, UserError):

@@ -150,9 +150,7 @@ class LiveCluster:
         """Make an edit unless something migrates in the CIB that it changes; tell whether nothing is left to do."""
         return quiet_edit.apply_when_quiet(self.host, edit)
 
-    def wait_until(
-        self, condition: Callable[[LiveCluster], Result], *, timeout: float, interval: float
-    ) -> Result | None:
+    def wait_until(self, condition: Callable[[LiveCluster], Result], timeout: float, interval: float) -> Result | None:
         """Refresh until ``condition`` returns something true, and return that; None after the timeout."""
         for _ in self.host.poll(timeout, interval):
             if result := condition(self.refresh()):

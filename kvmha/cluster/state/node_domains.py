@@ -14,7 +14,8 @@ from collections.abc import Collection, Iterable, Mapping
 
 from kvmha.cluster.facts.records import GUEST_AGENTS, UUID, definition_path
 from kvmha.cluster.state import disk_writers
-from kvmha.cluster.state.guest_processes import libvirt_uri, query_status
+from kvmha.cluster.state.guest_processes import libvirt_uri
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER, URI
 from kvmha.cluster.state.node_facts import read_definition
 from kvmha.host import CommandError, Host
@@ -88,7 +89,7 @@ class NodeDomains:
             host.sleep(SECOND_ROUND_S)
             second = self._query_nodes(host, {node: uris[node] for node in first.domains}, offline)
             again = _match(identities, second)
-            later = _query_again(host)
+            later = LiveCluster(host).try_status()
             for name in doubted:
                 if later is None or later.resource(name) != status.resource(name) or again.get(name) != copies[name]:
                     del copies[name]
@@ -136,7 +137,7 @@ class NodeDomains:
 
     def _query_node(self, host: Host, node: str, uri: str, *, is_online: bool) -> Mapping[GuestIdentity, GuestState]:
         def refuse_lost_node() -> None:
-            status = _query_again(host)
+            status = LiveCluster(host).try_status()
             if status is not None and not any(each.name == node and each.is_online for each in status.nodes):
                 raise libvirt.LibvirtUnreachable("is on a node that has just been lost")
 
@@ -268,10 +269,3 @@ def _differs(name: str, copies: Mapping[str, GuestState], answers: _Round, statu
 def _find_nodes(status: ClusterStatus, name: str) -> tuple[str, ...]:
     seen = status.resource(name)
     return seen.nodes if seen is not None else ()
-
-
-def _query_again(host: Host) -> ClusterStatus | None:
-    try:
-        return query_status(host)
-    except CommandError:
-        return None

@@ -12,6 +12,7 @@ from kvmha.cluster.state import node_facts, node_processors
 from kvmha.cluster.state.cluster import params_by_definition
 from kvmha.cluster.state.cluster_source import list_secret_files, read_applied_description
 from kvmha.cluster.state.host_facts import gather_host
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.missing_files import publish_missing_files
 from kvmha.cluster.state.node_report import publish_report
 from kvmha.cluster.state.servers import gather_servers
@@ -20,8 +21,6 @@ from kvmha.nodes import own_name
 from kvmha.policy.node_facts import NodeFacts
 from kvmha.record import plain
 from kvmha.tools.corosync import corosync_conf
-from kvmha.tools.pacemaker import cib as cib_reader
-from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 
 def report_node(host: Host, name: str | None, *, is_dry_run: bool = False) -> Any:
@@ -47,10 +46,7 @@ def report_host(host: Host, name: str | None, *, measures: bool) -> Any:
 
 def publish(host: Host, name: str | None, *, is_dry_run: bool = False) -> None:
     """Tell the cluster this node's facts, and which files of guests it lacks. Raises UserError, CommandError."""
-    try:
-        cib = cib_reader.query(host)
-    except CommandError as error:
-        raise no_answer_error(error) from None
+    cib = LiveCluster(host).require().text
     configuration = read_configuration(host, None, cib)
     name = name or own_name(host, configuration.node_names)
     node = node_facts.gather_node(host, name, params_by_definition(configuration))
@@ -99,6 +95,6 @@ def gather_own_host(host: Host, name: str, configuration: Facts, *, measures: bo
 
 def _query_cib(host: Host) -> str | None:
     try:
-        return cib_reader.query(host)
+        return LiveCluster(host).text
     except CommandError:
         return None

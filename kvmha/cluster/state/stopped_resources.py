@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.cluster import build_snapshot, gather_snapshot
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.policy import stopped_resources
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.stopped_resources import StoppedResource
-from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, crm_simulate
+from kvmha.tools.pacemaker import crm_simulate
 
 ROUNDS = 6
 """The most transitions that are simulated until the cluster is idle."""
-
-LOOK_LIMIT = 30.0
 
 
 def wait_for_stopped(host: Host, *, timeout: float) -> tuple[StoppedResource, ...]:
@@ -34,12 +33,10 @@ def wait_for_resource(host: Host, name: str, *, timeout: float) -> str:
 
 
 def _wait_for_snapshot(host: Host, timeout: float) -> ClusterSnapshot:
-    crm_resource.wait_idle(host, timeout=timeout)
-    document = cib.query_document(host)
-    status = crm_mon.query_again(host, timeout=LOOK_LIMIT)
-    facts = facts_from_files(cib=document.text)
-    snapshot = build_snapshot(facts, document.root, status, source="live", at=host.wall_clock())
-    return snapshot.replace(is_quorate=status.is_quorate)
+    live = LiveCluster(host).wait_until_idle(timeout=timeout)
+    facts = facts_from_files(cib=live.text)
+    snapshot = build_snapshot(facts, live.root, live.status, source="live", at=host.wall_clock())
+    return snapshot.replace(is_quorate=live.status.is_quorate)
 
 
 def predict_stopped(host: Host, text: str) -> dict[str, str] | None:

@@ -9,6 +9,7 @@ from kvmha import decision_journal
 from kvmha.cluster.facts.from_files import ring_facts
 from kvmha.cluster.facts.quorum_settings import quorum_settings
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, is_quorum_device_alive, read_text_file
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, Host
 from kvmha.policy import quorum
@@ -17,7 +18,6 @@ from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.corosync.corosync_quorumtool import Votes
-from kvmha.tools.pacemaker import cib, crm_mon
 
 
 class QuorumAnswer(Record):
@@ -105,7 +105,7 @@ def _read_settings(host: Host, conf_path: str | None) -> QuorumSettings:
 def _names_by_id(host: Host) -> dict[str, str]:
     """Return the names of the running cluster's nodes by their ids; none if it does not answer."""
     try:
-        return {node.id: node.name for node in cib.query_document(host).records.nodes}
+        return {node.id: node.name for node in LiveCluster(host).records.nodes}
     except CommandError:
         return {}
 
@@ -133,7 +133,7 @@ def _online_nodes(host: Host, conf_path: str | None, settings: QuorumSettings) -
     voters = [voter.name for voter in settings.voters]
     if conf_path:
         return voters
-    status = crm_mon.require(host, timeout=QUERY_TIMEOUT_S, remedy="give --partition or --corosync-conf")
+    status = LiveCluster(host, timeout=QUERY_TIMEOUT_S).require_status("give --partition or --corosync-conf")
     return [node.name for node in status.nodes if node.is_online and node.name in voters]
 
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from kvmha import decision_journal
 from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.cluster_source import ClusterFiles, Source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
-from kvmha.nodes import own_name
 from kvmha.policy import failover, survivor
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.survivor import SurvivorDecision
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib as cib_reader
-from kvmha.tools.pacemaker import crm_mon, crm_simulate
+from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import Element, fence_delay
 
 
@@ -38,11 +38,8 @@ def plan_survivor(host: Host, files: ClusterFiles) -> SurvivorPlan:
 
 def is_coordinator(host: Host) -> bool:
     """Tell whether this node coordinates the cluster; false if the cluster does not answer."""
-    status = crm_mon.query(host, timeout=cluster_source.QUERY_TIMEOUT_S)
-    if status is None:
-        return False
-    here = own_name(host, (node.name for node in status.nodes))
-    return any(node.is_dc and node.name == here for node in status.nodes)
+    live = LiveCluster(host)
+    return live.find_status() is not None and any(node.is_dc and node.name == live.here for node in live.status.nodes)
 
 
 def write_delays(host: Host, plan: SurvivorPlan) -> None:
@@ -57,7 +54,7 @@ def write_delays(host: Host, plan: SurvivorPlan) -> None:
             raise ClusterChanged("the cluster has changed meanwhile, and nothing was written (run it again)")
         fence_delay.set_delays(root, survival.delays)
 
-    cib_reader.apply_edit(host, edit)
+    LiveCluster(host).edit(edit)
     decision_journal.record(
         host,
         "survivor",

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from kvmha.cluster.description import primary_role, render
 from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.apply import corosync_items, drbd_ties, start_orders
 from kvmha.features.apply.parameter_meaning import is_same_parameter
@@ -119,7 +120,7 @@ def read_live_cib(host: Host) -> str | None:
     if not host.exists(corosync_conf.PATH):
         return None
     try:
-        return cib.query(host, timeout=QUERY_TIMEOUT_S)
+        return LiveCluster(host).text
     except CommandError:
         return None
 

@@ -12,10 +12,11 @@ from collections.abc import Callable, Collection
 
 from kvmha.cluster.description import cluster_yaml, stored_description
 from kvmha.cluster.description.configuration.fence_devices import SBD_DEVICE
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.apply import apply_plan, corosync_items, fence_trial, new_cluster
 from kvmha.features.apply.apply_plan import ApplyPlan, PredictStranded, WantedCluster
 from kvmha.host import CommandError, Host
-from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
+from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
 from kvmha.tools.pacemaker.cib import kept_stopped
@@ -51,6 +52,7 @@ class ApplyRun:
     ) -> None:
         self._host = host
         self._wanted = wanted
+        self._live = LiveCluster(host, timeout=wanted.query_timeout_s)
         self._report_progress = progress
         self._overwrite = tuple(overwrite)
         self._allows_restart = allows_restart
@@ -95,7 +97,7 @@ class ApplyRun:
             ]
 
         # The device of a broken host has failed until the cluster gave it up.
-        status = crm_mon.query_again(self._host, timeout=self._wanted.query_timeout_s)
+        status = self._live.refresh().status
         for resource in status.resources:
             if resource.name in devices and not resource.nodes:
                 crm_resource.refresh(self._host, resource.name, timeout=IDLE_TIMEOUT_S)
@@ -110,7 +112,7 @@ class ApplyRun:
         stored_description.replace(root, self._wanted.text)
 
     def _compare(self) -> Comparison:
-        live = cib.parse(cib.query(self._host, timeout=self._wanted.query_timeout_s))
+        live = self._live.refresh().records
         return apply_plan.compare(self._host, self._wanted, live, self._overwrite)
 
     def _editor(self, choose: ChooseDifferences) -> Callable[[cib.Element], None]:
@@ -127,14 +129,11 @@ class ApplyRun:
 
     def _require_quorum(self) -> tuple[str, ...]:
         """Return the described nodes that are offline. Raises ApplyError without quorum."""
-        for _ in self._host.poll(QUORUM_TIMEOUT_S * self._wanted.description.timing.patience, 0.5):
-            status = crm_mon.query(self._host, timeout=self._wanted.query_timeout_s)
-            if status is not None and status.is_quorate:
-                break
-        else:
+        limit_s = QUORUM_TIMEOUT_S * self._wanted.description.timing.patience
+        if not self._live.wait_until(lambda live: live.find_status() and live.status.is_quorate, limit_s, 0.5):
             raise ApplyError("no quorum: the cluster accepts no change (nothing was changed)")
         described = {node.name for node in self._wanted.description.nodes}
-        offline = sorted(node.name for node in status.nodes if node.name in described and not node.is_online)
+        offline = sorted(node.name for node in self._live.status.nodes if node.name in described and not node.is_online)
         if offline:
             self._report_progress(f"{', '.join(offline)}: offline, gets the configuration when it joins")
         return tuple(offline)
@@ -155,7 +154,7 @@ class ApplyRun:
                 self._report_progress(f"corosync.conf: {', '.join(sorted(changeable))}")
                 new_cluster.change_corosync(self._host, names, changeable)
                 # Only what is right now counts as applied: the rest would look like a change by hand.
-                cib.apply_edit(self._host, self._editor(lambda _comparison: ()))
+                self._live.edit(self._editor(lambda _comparison: ()))
             rest = [name for name in values if name not in changeable]
             if new_cluster.lacks_quorum_device(self._host, self._wanted):
                 # pcs changes the rest of the quorum with it.
@@ -197,7 +196,7 @@ class ApplyRun:
 
     def _device_failures(self, devices: tuple[str, ...]) -> list[tuple[str, str]]:
         """Return the devices that do not run although they could, with the reasons."""
-        status = crm_mon.query(self._host, timeout=self._wanted.query_timeout_s)
+        status = self._live.refresh().find_status()
         online = {node.name for node in status.nodes if node.is_online and not node.is_standby} if status else set()
         # While one node of a pair is down or drained, the device for the other has nowhere to run, and may still work.
         placed = tuple(name for name in devices if online - self._banned_nodes(name.replace(fence_trial.SUFFIX, "")))
@@ -231,16 +230,16 @@ class ApplyRun:
 
     def _write(self, edit: Callable[[cib.Element], None]) -> None:
         """Change the configuration. Without quorum it would later replace that of the other nodes."""
-        status = crm_mon.query(self._host, timeout=self._wanted.query_timeout_s)
+        status = self._live.refresh().find_status()
         if status is not None and not status.is_quorate:
             raise ApplyError(
                 "quorum was lost, so the remaining steps are not taken (run this again when quorum is back)"
             )
-        cib.apply_edit(self._host, edit)
+        self._live.edit(edit)
 
     def _wait_until_idle(self) -> None:
         try:
-            crm_resource.wait_idle(self._host, timeout=IDLE_TIMEOUT_S * self._wanted.description.timing.patience)
+            self._live.wait_until_idle(timeout=IDLE_TIMEOUT_S * self._wanted.description.timing.patience)
         except CommandError as error:
             raise ApplyError(f"the cluster did not become idle: {error} (see crm_mon, then run this again)") from None
 

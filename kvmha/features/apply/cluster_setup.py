@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster.description.cluster_yaml import is_pair
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.apply import (
     apply_description,
@@ -168,6 +169,6 @@ def apply_and_prove(hosts: HostPreparation, wanted: WantedCluster) -> SetupResul
     if reason:
         raise apply_steps.ApplyError("the hosts are set up, but the description is not applied: " + reason)
     applied = apply_description.carry_out(host, wanted, plan, options)
-    status = crm_mon.query_again(host, timeout=wanted.query_timeout_s)
+    status = LiveCluster(host, timeout=wanted.query_timeout_s).status
     is_whole = all(node.is_online for node in status.nodes if node.name in hosts.shell.names)
     return SetupResult(plan=plan, applied=applied, is_fencing_proven=not is_whole or hosts.prove_fencing())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Iterable
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, editor, node_status
@@ -43,18 +44,12 @@ def start_trials(host: Host, wanted: str, names: Iterable[str]) -> None:
                     new_constraint.set("rsc", trial_id(name))
                     editor.find_or_add_section(root, "constraints").append(new_constraint)
 
-    cib.apply_edit(host, edit)
+    LiveCluster(host).edit(edit)
 
 
 def remove_trials(host: Host) -> bool:
     """Remove all trials from the live configuration, and return whether there were any."""
-    removed: list[bool] = []
-
-    def edit(root: Element) -> None:
-        removed.append(_remove_trials(root))
-
-    cib.apply_edit(host, edit)
-    return removed[-1]
+    return LiveCluster(host).edit(_remove_trials)
 
 
 def device_failures(host: Host, status: ClusterStatus | None, devices: tuple[str, ...]) -> list[tuple[str, str]]:
@@ -66,7 +61,7 @@ def device_failures(host: Host, status: ClusterStatus | None, devices: tuple[str
         else set()
     )
     bad = [name for name in devices if name not in running]
-    results = node_status.operation_results(cib.query_document(host).root) if bad else ()
+    results = node_status.operation_results(LiveCluster(host).root) if bad else ()
     for name in bad:
         failures = [
             result for result in results if result.resource == name and result.rc not in (0, 7, node_status.PENDING)

@@ -10,14 +10,15 @@ import os
 import shlex
 from collections.abc import Callable
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.apply import apply_plan, corosync_items, new_cluster_by_ssh
 from kvmha.features.apply.apply_plan import WantedCluster
-from kvmha.host import CommandError, CommandFailed, Host
+from kvmha.host import CommandFailed, Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about, advise
 from kvmha.tools.corosync import corosync_conf
-from kvmha.tools.pacemaker import crm_mon, first_cib, pcs
+from kvmha.tools.pacemaker import first_cib, pcs
 
 PASSWORD = "HACLUSTER_PASSWORD"
 
@@ -132,10 +133,7 @@ def wait_for_nodes(host: Host, names: tuple[str, ...], *, patience: int = 1) -> 
     missing = "an answer of the cluster"
     limit = JOIN_TIMEOUT_S * patience
     for _ in host.poll(limit, 0.3 * patience**2):
-        try:
-            status = crm_mon.query(host, timeout=30.0)
-        except CommandError:
-            status = None
+        status = LiveCluster(host).try_status()
         if status is not None and status.is_quorate:
             # A node whose Pacemaker has yet to join counts as online, and nothing starts before it is probed.
             online = {node.name for node in status.nodes if node.is_online and not node.is_pending}

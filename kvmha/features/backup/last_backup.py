@@ -22,6 +22,7 @@ from kvmha.actions.guest_data import live_cluster
 from kvmha.actions.guest_data.guest_view import ViewError
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.backup import manual_run, node_work, run, schedule
 from kvmha.features.backup.backup_job import URI
@@ -110,7 +111,7 @@ def give_back(host: Host, guest: str) -> None:
 def check_last(host: Host, guest: str) -> str:
     """Return the node that would make the last backup. Raises UserError for what the cluster has against it."""
     snapshot = _gather_settled(host, guest)
-    document = cib.query_document(host)
+    document = LiveCluster(host).document
     resource = _find_resource(snapshot, guest)
     root = document.root
     unfinished.refuse(document, "site switch", guest)
@@ -131,7 +132,7 @@ def check_last(host: Host, guest: str) -> str:
 
 def list_left_out(host: Host, settings: BackupSettings, guest: str) -> tuple[str, ...]:
     """Return the targets of the disks that a guest's backups leave out. Raises UserError, CommandError."""
-    disks = parse_hard_disks(live_cluster.read_definition(host, cib.query_document(host), guest))
+    disks = parse_hard_disks(live_cluster.read_definition(host, LiveCluster(host).document, guest))
     return tuple(target for target in disks if target in settings.of_guest(guest).without)
 
 
@@ -163,7 +164,7 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
     else:
         obstacle = guest_watch.obstacle(snapshot, guest)
         below = (each for each in snapshot.resources if {each.name, each.parent} & {*resource.requires_promoted})
-        results = sorted(node_status.operation_results(cib.query_document(host).root), key=lambda each: -each.at)
+        results = sorted(node_status.operation_results(LiveCluster(host).root), key=lambda each: -each.at)
         nodes = [node for each in below for node in each.promoted]
         nodes += [each.node for each in results if (each.resource, each.operation, each.rc) == (guest, "stop", 0)]
         if held := held_disks.choose_held(host, resource.disks):
@@ -206,7 +207,7 @@ def back_up_last_here(host: Host, guest: str, note: str, say: Say, *, sends_chan
         raise UserError(about(guest, f"not a valid site note: {note} (expected {kept_stopped.SITE} at its beginning)"))
     # A command that has lost its caller may still be making it.
     with _hold(host, guest):
-        document = cib.query_document(host)
+        document = LiveCluster(host).document
     last_id = kept_stopped.read_last_backup(document.root, guest, note)
     if last_id and not guest_watch.obstacle(guest_watch.gather_snapshot(host, guest), guest):
         for backup in find_backups(open_repository(host, cluster_records.read_known(host).settings), guest):
@@ -227,8 +228,8 @@ def give_back_here(host: Host, guest: str) -> None:
             kept_stopped.cancel_stop(root, [guest])
 
     with _hold(host, guest):
-        cib.apply_edit(host, edit)
-        leaving = _find_leaving(host, cib.query_document(host), guest)
+        LiveCluster(host).edit(edit)
+        leaving = _find_leaving(host, LiveCluster(host).document, guest)
         if leaving is not None:
             leaving.resume()
 
@@ -262,7 +263,7 @@ def _make_last(
     with _hold(host, guest):
         # Another backup may have taken long.
         node = check_last(host, guest)
-        document = cib.query_document(host)
+        document = LiveCluster(host).document
         leaving = _find_leaving(host, document, guest)
         record = None
         if leaving is not None and not kept_stopped.is_kept_stopped(document.root, guest):
@@ -290,7 +291,7 @@ def _make_last(
                 )
             kept_stopped.write_last_backup(root, guest, note, last_id)
 
-        cib.apply_edit(host, edit)
+        LiveCluster(host).edit(edit)
         return record
 
 
@@ -324,7 +325,7 @@ def _back_up_paused(
         cluster_records.record_backup(host, guest, record)
         _keep_stopped(host, guest, note, check)
     was_awake = _wait_for_stop(host, guest, leaving.is_awake)
-    return None if was_awake or watches[-1].has_run(cib.query_document(host).root) else record
+    return None if was_awake or watches[-1].has_run(LiveCluster(host).root) else record
 
 
 def _keep_stopped(host: Host, guest: str, note: str, check: Callable[[Element], None] = lambda _root: None) -> None:
@@ -333,7 +334,7 @@ def _keep_stopped(host: Host, guest: str, note: str, check: Callable[[Element], 
         unfinished.refuse(cib.load(cib.format_tree(root)), "site switch", guest)
         kept_stopped.write_last_backup(root, guest, note, "")
 
-    cib.apply_edit(host, edit)
+    LiveCluster(host).edit(edit)
 
 
 def _wait_for_stop(host: Host, guest: str, is_awake: Callable[[], bool] = lambda: False) -> bool:

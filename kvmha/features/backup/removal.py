@@ -12,6 +12,7 @@ from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog, is_finished
 from kvmha.cluster.state import site_state, steady_clock
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
 from kvmha.policy import stored_backups
@@ -79,7 +80,7 @@ def _read_pulled_of_node(host: Host) -> Mapping[str, Sequence[str]]:
     if not host.exists(CIB_FILE):
         return {}
     try:
-        text = cib.query(host, timeout=cluster_records.CLUSTER_TIMEOUT_S)
+        text = LiveCluster(host, timeout=cluster_records.CLUSTER_TIMEOUT_S).text
     except CommandError:
         text = ""
     try:

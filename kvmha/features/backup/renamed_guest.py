@@ -10,12 +10,12 @@ from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.live_cluster import read_definition
 from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.remedy import about
 from kvmha.tools.block import lvm
 from kvmha.tools.domain import DomainXmlError, parse_identity
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.restic import RepositoryMissingError, Restic
 
 
@@ -67,7 +67,7 @@ class StoredCopies:
     def _find_uuid(self, guest: str) -> str:
         """Return a guest's UUID; nothing if this node cannot read its definition, or that has none."""
         try:
-            return parse_identity(read_definition(self._host, cib.query_document(self._host), guest).encode()).uuid
+            return parse_identity(read_definition(self._host, LiveCluster(self._host).document, guest).encode()).uuid
         except (UserError, CommandError, DomainXmlError):
             return ""
 

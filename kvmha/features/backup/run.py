@@ -16,6 +16,7 @@ from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.actions.guest_data import live_cluster
 from kvmha.actions.guest_data.guest_view import GuestView
 from kvmha.actions.guest_data.stopped_disks import open_stopped_view
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.backup.backup_job import URI, Base, open_running_view
 from kvmha.features.backup.peer_backup import CHECKPOINT, back_up_by_peer
 from kvmha.host import Host
@@ -25,7 +26,6 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.stored_backups import Backup
 from kvmha.policy.units import MIB
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Document, stopped_backups
 
 OpenView = AbstractContextManager[tuple[GuestView, Callable[..., None]]]
@@ -73,7 +73,7 @@ def _back_up(
         if ends_after_plan:
             raise _PlannedError
 
-    document = cib.query_document(host)
+    document = LiveCluster(host).document
     own = settings.of_guest(guest)
     repository = open_repository(host, settings)
     refuse_missing_programs(host)

@@ -14,6 +14,7 @@ from kvmha.actions.guest_data import live_cluster
 from kvmha.actions.guest_data.guest_view import ViewInterruptedError
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.backup import node_work
 from kvmha.features.backup.peer_backup import InterruptedBackup
@@ -27,7 +28,6 @@ from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.claims import READ, ClaimKind
 from kvmha.policy.cluster_snapshot import Resource
 from kvmha.record import Record
-from kvmha.tools.pacemaker import cib
 
 MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]
 
@@ -87,7 +87,7 @@ def make_due_backups(host: Host, order: RunOrder) -> Iterator[BackupOutcome]:
 
 def read_guests(host: Host) -> tuple[str, ...]:
     """Return the names of the cluster's guests. Raises CommandError."""
-    live = cib.query_document(host, timeout=cluster_records.CLUSTER_TIMEOUT_S).records
+    live = LiveCluster(host, timeout=cluster_records.CLUSTER_TIMEOUT_S).records
     return tuple(resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS)
 
 

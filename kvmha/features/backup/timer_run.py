@@ -8,6 +8,7 @@ from collections.abc import Callable
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.guest_data import live_cluster
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.backup import alerts, maintenance, node_work, proof_schedule, run, schedule
 from kvmha.features.backup.maintenance import MaintenanceProblem
@@ -15,7 +16,6 @@ from kvmha.features.backup.proof_schedule import ProofOutcome
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import CommandError, Host
 from kvmha.policy import backup_plan, backup_upkeep
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.systemd import timer_rest
 
 ORDER = schedule.RunOrder(make=run.back_up_guest, is_by_timer=True)
@@ -55,7 +55,7 @@ def _find_end_of_rest(host: Host) -> float:
     """Return a time before which nothing becomes due on this node, unless the configuration or its guests change."""
     now = host.wall_clock()
     known = cluster_records.read(host)
-    document = cib.query_document(host, timeout=cluster_records.CLUSTER_TIMEOUT_S)
+    document = LiveCluster(host, timeout=cluster_records.CLUSTER_TIMEOUT_S).document
     if not node_work.is_idle(host) or node_work.list_marks(host, document.root):
         return now
     if known is None:

@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from kvmha.cluster.downtime.drill_records import Breach
-from kvmha.host import CommandError, Host
+from kvmha.cluster.state.live import LiveCluster
+from kvmha.host import Host
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.policy.cluster_snapshot import REDUCED
 from kvmha.policy.duplicates import Duplicate, DuplicateFinder
 from kvmha.policy.formats import format_list
 from kvmha.record import Record
-from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import node_status
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
@@ -233,11 +233,8 @@ class ClusterWatch(NodeWatch):
         """Observe for some seconds; return the broken invariants."""
         breaches = super().tick(seconds)
         if self._host.now() - self._status_read_at >= STATUS_INTERVAL_S:
-            try:
-                self.status = crm_mon.query(self._host, timeout=STATUS_TIMEOUT_S) or self.status
-            except CommandError:
-                # While the cluster forms again nothing may answer.
-                pass
+            # While the cluster forms again nothing may answer.
+            self.status = LiveCluster(self._host, timeout=STATUS_TIMEOUT_S).try_status() or self.status
             self._status_read_at = self._host.now()
         return breaches
 
@@ -275,7 +272,7 @@ def gather_failures(host: Host) -> set[tuple[str, str, str, int]]:
 
     A replica whose peer was away for a while has not failed.
     """
-    operations = node_status.failed_operations(cib.parse_tree(cib.query(host), "live"))
+    operations = node_status.failed_operations(LiveCluster(host).root)
     return {
         (operation.resource, operation.node, operation.operation, operation.at)
         for operation in operations

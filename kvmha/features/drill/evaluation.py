@@ -20,6 +20,7 @@ from kvmha.cluster.downtime.drill_records import (
     Recovery,
     WriteResult,
 )
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.drill import cluster_watch
 from kvmha.host import CommandError, Host
 from kvmha.nodes import journals
@@ -35,7 +36,6 @@ from kvmha.tools.systemd.cluster_log import ClusterEvent, LogLine
 if TYPE_CHECKING:
     from kvmha.features.drill.context import DrillInputs
 
-TIMEOUT_S = 30.0
 
 # Of the journals: more lines, and longer ones, are not read by anybody.
 MAX_LINES = 3000
@@ -89,7 +89,7 @@ def find_breaches(
     """Return the invariants that do not hold after a drill."""
     at = host.wall_clock()
     try:
-        now = crm_mon.query(host, timeout=TIMEOUT_S)
+        now = LiveCluster(host).find_status()
         new = cluster_watch.gather_failures(host) - baseline.failed
     except CommandError as error:
         return (Breach(rule=cluster_watch.LEFT_FAILED, subject="cluster", message=str(error), at=at),)

@@ -15,6 +15,7 @@ from kvmha.alert import Alert
 from kvmha.cluster.downtime.drill_records import Outcome
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.state import fence_trials
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.drill import gated_run
 from kvmha.features.drill.catalogue import POWER_CUT
@@ -25,7 +26,6 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.drill_gates import PLACE
 from kvmha.policy.fencing_proof import FencePath, FenceTrial
 from kvmha.remedy import about, advise
-from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ def try_here(
     own_paths = [path for path in paths if path.node == access.here]
     for name in sorted({path.device for path in own_paths}):
         report(f"trying {name} from {access.here}")
-    status = _query_status(host)
+    status = LiveCluster(host, timeout=STATUS_TIMEOUT_S).try_status()
     online = [node.name for node in status.nodes if node.is_online] if status is not None else []
     trials = fence_trials.try_paths(host, facts, own_paths, count=count, running=online)
     fence_trials.record_trials(host, access.here, facts, trials)
@@ -82,13 +82,6 @@ def try_here(
     for trial in trials:
         if not trial.is_good:
             alert.send(host, _failure_alert(trial), seconds=ALERT_TIMEOUT_S)
-
-
-def _query_status(host: Host) -> crm_mon.ClusterStatus | None:
-    try:
-        return crm_mon.query(host, timeout=STATUS_TIMEOUT_S)
-    except CommandError:
-        return None
 
 
 def _failure_alert(trial: FenceTrial) -> Alert:

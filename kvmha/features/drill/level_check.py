@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from kvmha.cluster.downtime.drill_records import BROKEN, Breach
 from kvmha.cluster.facts import Facts, fence_levels
 from kvmha.cluster.state import fence_trials
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.drill import cluster_watch, effect, evaluation, revert
 from kvmha.features.drill.catalogue import FENCING_TESTS, POWER_CUT, SELF_FENCING
@@ -189,7 +190,7 @@ def guard_power(access: NodeAccess) -> str:
         if not begun:
             break
         test = begun[-1]
-        status = crm_mon.query(host, timeout=fence_trials.CLUSTER_LIMIT)
+        status = LiveCluster(host, timeout=fence_trials.CLUSTER_LIMIT).find_status()
         if status is None or not _is_missing(status, test.tester):
             continue
         reason = f"{test.tester} went off, and only {test.target} should"

@@ -17,6 +17,7 @@ from kvmha.cluster.downtime.drill_records import (
 )
 from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.fence_trials import PowerUnknown
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, faults
 from kvmha.features.drill.catalogue import DRAIN, ROLLING_REBOOT
@@ -175,12 +176,12 @@ def _request_revert(access: NodeAccess, node: str) -> tuple[str, ...]:
 
 def _leave_standby(access: NodeAccess, name: str) -> tuple[str, ...]:
     argv = crm_attribute.standby_argv(name, is_on=False)
-    status = crm_mon.query(access.host, timeout=CLUSTER_TIMEOUT_S)
+    status = LiveCluster(access.host).find_status()
     member = status.node(name) if status is not None else None
     is_standby = member is None or member.is_standby
     if is_standby:
         access.host.run(*argv, timeout=CLUSTER_TIMEOUT_S)
-        status = crm_mon.query(access.host, timeout=CLUSTER_TIMEOUT_S)
+        status = LiveCluster(access.host).find_status()
     _check_majority(status, name)
     return (f"{name} has left standby",) if is_standby else ()
 
@@ -188,7 +189,7 @@ def _leave_standby(access: NodeAccess, name: str) -> tuple[str, ...]:
 def check_revert(host: Host, order: DrillOrder) -> None:
     """Raise CommandError if it is known beforehand that ``revert_fault`` would fail."""
     if order.drill == DRAIN:
-        _check_majority(crm_mon.query(host, timeout=CLUSTER_TIMEOUT_S), order.node)
+        _check_majority(LiveCluster(host).find_status(), order.node)
 
 
 def _check_majority(status: crm_mon.ClusterStatus | None, name: str) -> None:
@@ -223,9 +224,6 @@ def _adjust_drbd(access: NodeAccess, node: str) -> tuple[str, ...]:
 
 def _was_lost(host: Host, node: str) -> bool:
     """Tell whether the cluster has lost the node, which then reboots."""
-    try:
-        status = crm_mon.query(host, timeout=CLUSTER_TIMEOUT_S)
-    except CommandError:
-        return False
+    status = LiveCluster(host).try_status()
     member = status.node(node) if status is not None else None
     return member is not None and not member.is_online and not member.is_unclean

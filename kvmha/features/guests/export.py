@@ -6,8 +6,9 @@ import contextlib
 from collections.abc import Mapping
 
 from kvmha.actions.admission import definition as definitions
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config.change import find_guest, read_definitions
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests.overview import IN_CLUSTER, domain_name
 from kvmha.host import CommandError, Host
@@ -72,9 +73,9 @@ def _read_definition(host: Host, root: Element, resource: Resource) -> str:
         return graphics_passwords.put_back(stored[name].xml, stored[name].passwords)
     if resource.params.get("config"):
         return definitions.read_file(host, resource.params["config"])
-    status = safety.query_status(host)
-    seen = status.resource(resource.id)
-    node = seen.nodes[0] if seen is not None and seen.nodes else safety.own_node(host, status)
+    live = LiveCluster(host)
+    seen = live.status.resource(resource.id)
+    node = seen.nodes[0] if seen is not None and seen.nodes else live.here
     domain = libvirt_access.domains_at(host, libvirt_access.node_uri(host, resource.params, node)).kept_domain(name)
     if domain is None:
         raise UserError(about(resource.id, f"libvirt on {node} has no domain {name}"))

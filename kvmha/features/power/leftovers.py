@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.power import shutdown
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.members import query_members
 from kvmha.policy.shutdown import ATTRIBUTE
-from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import Element, shutdown_hold, ups_drain
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import systemctl
@@ -26,16 +26,14 @@ def end_leftovers(host: Host, say: Callable[[str], None]) -> None:
     """
     if host.run(*systemctl.is_active_argv(f"{shutdown.UNIT}.service"), timeout=QUERY_TIMEOUT_S, ok=None).rc == 0:
         return
-    done: list[str] = []
+    live = LiveCluster(host, timeout=QUERY_TIMEOUT_S)
 
-    def edit(root: Element) -> None:
+    def edit(root: Element) -> list[str]:
         # Asked after the configuration was read: if an owner has begun since, the change does not fit any more.
-        status = crm_mon.query_again(host, timeout=QUERY_TIMEOUT_S)
-        done[:] = _remove(host, root, status) if status.has_majority else ()
+        status = live.refresh_status()
+        return list(_remove(host, root, status)) if status.has_majority else []
 
-    if shutdown.query_status(host) is not None:
-        cib.apply_edit(host, edit)
-    for line in done:
+    for line in live.edit(edit) if live.try_status() else ():
         say(line)
 
 

@@ -6,6 +6,7 @@ from kvmha.cluster.facts import facts_from_files, fence_levels
 from kvmha.cluster.facts.records import FenceDevice
 from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, read_text_file
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
@@ -38,7 +39,7 @@ class ClusterNodes:
                 about(self.here, f"this host is not a node of the cluster (nodes: {', '.join(self.names)})")
             )
         try:
-            configuration = cib.query(host)
+            configuration = LiveCluster(host).text
         except CommandError:
             configuration = read_text_file(host, CIB_FILE)
         self.facts = facts_from_files(conf=read_text_file(host, corosync_conf.PATH), cib=configuration)

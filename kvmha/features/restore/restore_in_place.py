@@ -17,6 +17,7 @@ from kvmha.actions.guest_data import overwritten_disks
 from kvmha.actions.guest_data.live_cluster import read_definition
 from kvmha.actions.guest_data.overwritten_disks import GuestDisk
 from kvmha.actions.pools import held_disks
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.snapshots.reversible_restore import taken_back_on_failure
 from kvmha.features.snapshots.undo_snapshot import KeptState, NoRoomError, Replaced, UndoSnapshot
@@ -25,7 +26,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, join, without_subject
 from kvmha.storage import layers, thin_blocks
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 from kvmha.tools.qemu import qemu_nbd
@@ -73,7 +73,7 @@ def restore_in_place(
     targets = stored_disks.choose_targets(backup, order.disks)
     remedy = f"its disks may be half written, and the cluster keeps it stopped until they are restored: {order.command}"
     with operate(host, "backup restore", guest, details=backup.id, remedy=remedy, is_dry_run=is_dry_run) as operation:
-        operation.check_unfinished(cib.query_document(host))
+        operation.check_unfinished(LiveCluster(host).document)
         objections = tuple(f"{guest}: {text}" for text in _find_objections(host, restic, backup, targets))
         disks = _find_disks(host, backup, targets, order)
         is_whole = len(targets) == len(backup.disks)
@@ -84,7 +84,7 @@ def restore_in_place(
         secret = [each.target for each in disks if each.disk.image.encryption]
         refuse_unreadable(host, restic, backup, targets, secret)
         undo = UndoSnapshot(host, guest, f"backup {backup.id}", Replaced(firmware=firmware is not None), options)
-        way_back = kept_stopped.find_way_back(cib.query_document(host).root, guest)
+        way_back = kept_stopped.find_way_back(LiveCluster(host).root, guest)
         is_untouched = way_back == kept_stopped.Undo()
         data = {target: backup.data.get(target, backup.disks[target]) for target in targets}
         obstacle = _find_obstacle(undo, data, is_exact=False) if is_untouched else None
@@ -182,7 +182,7 @@ def _refuse_changed_disks(host: Host, backup: Backup, order: InPlaceOrder, disks
 def _find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequence[str]) -> list[str]:
     """Return how the guest, or these disks of it, are not those of a backup. Raises UserError, CommandError."""
     try:
-        definition = read_definition(host, cib.query_document(host), backup.guest)
+        definition = read_definition(host, LiveCluster(host).document, backup.guest)
     except UserError as error:
         remedy = "--as FOLDER writes its disks and its definition to files, for kvmha guest add"
         raise UserError(str(error) + f"; --add adds it from the backup, if it runs nowhere else; {remedy}") from None

@@ -9,8 +9,8 @@ from xml.etree.ElementTree import Element
 from kvmha.actions.backup_store import cluster_files, stored_fields
 from kvmha.actions.backup_store.new_home import adapt_guest
 from kvmha.actions.backup_store.stored_guest import StoredGuest
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.site import pull
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.standby import Standby
@@ -65,7 +65,7 @@ def _copy_storage(disk: Element) -> Element:
 
 
 def _compare_fields(standby: Standby, replica: Replica, stored: StoredGuest) -> Iterator[str]:
-    described = cluster_source.read_applied_description(query_cluster(standby.host).records)[0]
+    described = cluster_source.read_applied_description(LiveCluster(standby.host).require().records)[0]
     values = cluster_files.find_fields(described, replica.guest)
     if described is None or values is None:
         return

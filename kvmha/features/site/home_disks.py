@@ -9,14 +9,13 @@ import functools
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from kvmha.actions.admission import safety
 from kvmha.actions.backup_store import catalog, cluster_records, differences, disk_comparison, store, stored_disks
 from kvmha.actions.backup_store.changes_receiver import ChangesReceiver, Received
 from kvmha.actions.backup_store.repository import open_repository
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data import overwritten_disks
 from kvmha.actions.guest_data.live_cluster import read_definition
 from kvmha.actions.pools import held_disks
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.site import arrival, last_changes, pull
 from kvmha.features.site.disk_writes import read_mark
@@ -29,7 +28,6 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.domain.disks import Disk, parse_hard_disks
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, kept_stopped
 from kvmha.tools.restic import Restic
 
@@ -72,7 +70,7 @@ class HomeDisks:
     def check_disks(self, guest: HomeGuest, sizes: Mapping[str, int]) -> None:
         """Refuse if a backup with such disks could not be fetched and written on this node, or the guest started."""
         name = guest.guest
-        seen = safety.query_status(self.host).resource(guest.guest)
+        seen = LiveCluster(self.host).status.resource(guest.guest)
         if seen is None or not seen.is_managed:
             raise UserError(about(name, f"not managed by the cluster {self.name} (end its maintenance first)"))
         if error := arrival.find_hook_error(self.host, self.settings):
@@ -90,7 +88,7 @@ class HomeDisks:
         return tuple(backup for backup in listing.backups if backup.guest == guest)
 
     def _refuse_other_disks(self, guest: str, sizes: Mapping[str, int]) -> None:
-        disks = parse_hard_disks(read_definition(self.host, query_cluster(self.host), guest))
+        disks = parse_hard_disks(read_definition(self.host, LiveCluster(self.host).require().document, guest))
         for target, size in sizes.items():
             if target not in disks:
                 remedy = (
@@ -127,7 +125,7 @@ class HomeDisks:
 
     def _list_own(self, guest: str) -> dict[str, Disk]:
         """Return the disks that only this guest writes to, and that are backed up."""
-        disks = parse_hard_disks(read_definition(self.host, query_cluster(self.host), guest))
+        disks = parse_hard_disks(read_definition(self.host, LiveCluster(self.host).require().document, guest))
         without = self._home.backup.of_guest(guest).without
         return {
             target: disk
@@ -240,7 +238,7 @@ class HomeDisks:
         """Put what the disks hold into a protected backup, and return its id."""
         home = self._home
         own = open_repository(self.host, self._home.backup)
-        noted = kept_stopped.read_last_backup(query_cluster(self.host).root, guest, home.note)
+        noted = kept_stopped.read_last_backup(LiveCluster(self.host).require().root, guest, home.note)
         # One that is later than the recorded backup is that of an interrupted call, and must not stay the newest.
         for backup in catalog.find_backups(own, guest):
             if backup.id == noted and plan.old is not None and backup.at > plan.old.at:
@@ -258,7 +256,7 @@ class HomeDisks:
             if kept_stopped.is_at_other_site(root, guest):
                 kept_stopped.write_last_backup(root, guest, self._home.note, "")
 
-        cib.apply_edit(self.host, edit)
+        LiveCluster(self.host).edit(edit)
 
     def write(self, guest: str, plan: WritePlan) -> None:
         """Write the differences onto the disks that are known; of the others, whatever is not the same."""

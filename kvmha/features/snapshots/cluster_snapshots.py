@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_data import removed_snapshots, snapshot_volumes, thin_replicas
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
@@ -16,7 +17,6 @@ from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
 from kvmha.policy.disk_snapshots import BACKUP, UNDO, DiskSnapshot, ImageSnapshot, join_parts
 from kvmha.record import Record
 from kvmha.remedy import about, advise, without_subject
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Document
 
 
@@ -53,7 +53,7 @@ class ClusterSnapshots:
         self.problems: list[str] = []
         self._by_key: dict[tuple[str, str], ListedSnapshot] = {}
         """By guest and id: a copy of an image has the same snapshots."""
-        self._document = document = cib.query_document(host)
+        self._document = document = LiveCluster(host).document
         for name, node in sorted(self.hosts.items()):
             try:
                 self._add_volumes(name, node, removed_snapshots.read(document.records, name))
@@ -137,7 +137,7 @@ class ClusterSnapshots:
         with operate(host, "snapshot remove", *claimed, kind=READ, details=name, is_dry_run=is_dry_run) as operation:
             operation.name_guests(guest)
             if listed.is_in_images:
-                images = GuestImages(host, cib.query_document(host), guest)
+                images = GuestImages(host, LiveCluster(host).document, guest)
                 images.refuse_busy(operation, self._cluster)
                 stored = images.find_snapshots().get(name)
                 if stored is not None and operation.proceed():

@@ -15,6 +15,7 @@ from kvmha.actions.guest_data.snapshot_create import NewSnapshot
 from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
 from kvmha.actions.guest_data.thin_replicas import NotThinError
 from kvmha.cluster.state import cluster_source, steady_clock
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.snapshots import interrupted_restores, new_snapshot
 from kvmha.features.snapshots.snapshot_images import GuestImages
@@ -30,9 +31,8 @@ from kvmha.policy.thin_room import TIGHT_PERCENT
 from kvmha.policy.units import parse_duration
 from kvmha.tools.block.lvm import ThinPool
 from kvmha.tools.block.thin_pools import NO_SPACE_TIMEOUT
-from kvmha.tools.pacemaker import cib, pacemaker_errors
+from kvmha.tools.pacemaker import pacemaker_errors
 from kvmha.tools.pacemaker.cib import Document, kept_stopped, undo_snapshots
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 from kvmha.tools.systemd import timer_rest
 
 STATE_FILE = "pools-with-snapshots"
@@ -109,7 +109,7 @@ class SnapshotTimer:
             self._is_put_off = True
             return
         here = own_name(host)
-        document = cib.query_document(host)
+        document = LiveCluster(host).document
         on_volumes = [stored.snapshot for stored in pool_room.find_volumes(host).values()]
         served = [guest.name for guest in cluster.guests if backup_plan.choose_node(cluster, guest)[0] == here]
         others = (guest for guest in cluster.guests if self._rest.is_possible and guest.name not in served)
@@ -133,7 +133,7 @@ class SnapshotTimer:
     def _follow_restores(self) -> None:
         """Have interrupted restores taken back, and remove the states before restores that have had their time."""
         host = self._host
-        document = cib.query_document(host)
+        document = LiveCluster(host).document
         needed = set()
         for guest in kept_stopped.read_stop_notes(document.root):
             if (undo := kept_stopped.read_undo(document.root, guest)) is not None:
@@ -171,7 +171,8 @@ class SnapshotTimer:
         note = undo_snapshots.read(document.records)[guest]
         # A new note may be that of a snapshot which is being made.
         if not kept and now - note.at > UNDO_KEPT_S and not self._is_dry_run:
-            self._is_put_off |= not apply_when_quiet(self._host, lambda root: undo_snapshots.remove(root, guest, note))
+            live = LiveCluster(self._host)
+            self._is_put_off |= not live.edit_when_quiet(lambda root: undo_snapshots.remove(root, guest, note))
 
     def _remove_in_images(
         self, cluster: ClusterSnapshot, document: Document, images: GuestImages, stored: ImageSnapshot

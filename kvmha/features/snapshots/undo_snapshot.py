@@ -13,6 +13,7 @@ from kvmha.actions.guest_data import thin_replicas
 from kvmha.actions.guest_data.snapshot_create import SnapshotMaker
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.snapshots import new_snapshot, snapshot_records, snapshot_restore
 from kvmha.features.snapshots.new_snapshot import ImageMaker
@@ -26,7 +27,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.storage import thin_blocks
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.pacemaker import cib, node_clocks
+from kvmha.tools.pacemaker import node_clocks
 from kvmha.tools.pacemaker.cib import undo_snapshots
 from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 
@@ -120,7 +121,7 @@ class UndoSnapshot:
         return size - sum(length for _start, length in zeros)
 
     def _find_images(self) -> GuestImages:
-        document = cib.query_document(self._host)
+        document = LiveCluster(self._host).document
         return GuestImages(self._host, document, self._guest, as_defined=True, xml=self._replaced.xml)
 
     def _prepare(
@@ -142,7 +143,7 @@ class UndoSnapshot:
             if images.disks:
                 # First, so that the timer also finds what a kill leaves.
                 note = undo_snapshots.Note(at=int(node_clocks.read_latest(host)) + 1, node=own_name(host))
-                cib.apply_edit(host, lambda root: undo_snapshots.write(root, guest, note))
+                LiveCluster(host).edit(lambda root: undo_snapshots.write(root, guest, note))
             new = maker.create(guest, UNDO, None)
         new_snapshot.log_snapshot(
             host, guest, f"snapshot {new.snapshot.id} made {new_snapshot.format_place(new.nodes)}"
@@ -150,7 +151,8 @@ class UndoSnapshot:
         for problem in volumes.problems if volumes is not None else ():
             self._options.warn(f"{guest}: its present state is not kept on {problem}")
         nodes = new.nodes or tuple(thin_replicas.node_hosts(host, cluster))
-        lacking = SnapshotRecords(host, cluster, cib.query_document(host), guest).write(new.snapshot.id, record, nodes)
+        records = SnapshotRecords(host, cluster, LiveCluster(host).document, guest)
+        lacking = records.write(new.snapshot.id, record, nodes)
         nodes = tuple(node for node in nodes if node not in lacking)
         return Undo(snapshot=new.snapshot.id, at=int(new.snapshot.at), nodes=nodes)
 
@@ -158,7 +160,7 @@ class UndoSnapshot:
         """Add to an earlier restore's snapshot what only this one replaces."""
         host = self._host
         cluster = cluster_source.gather_live_snapshot(host)
-        records = SnapshotRecords(host, cluster, cib.query_document(host), self._guest)
+        records = SnapshotRecords(host, cluster, LiveCluster(host).document, self._guest)
         now = self._read_state()
         then = records.read([earlier.snapshot]).get(earlier.snapshot, now)
         both = then.replace(definition=then.definition or now.definition, firmware=then.firmware or now.firmware)
@@ -171,7 +173,7 @@ class UndoSnapshot:
         record = SnapshotRecord(note=f"before the restore of {self._origin}; kept for {KEPT_FOR}")
         if not replaced.definition and not replaced.firmware:
             return record
-        document = cib.query_document(self._host)
+        document = LiveCluster(self._host).document
         images = GuestImages(self._host, document, self._guest, as_defined=True)
         problems: list[str] = []
         record = snapshot_records.read_state(self._host, document, images, record, problems.append)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.update import cluster_record, node_membership
 from kvmha.features.update.guest_moves import IDLE_LIMIT_S
@@ -12,7 +13,6 @@ from kvmha.nodes import readiness
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.update_run import RUNNING, STOPPED, UpdateRun
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.pacemaker import crm_mon, crm_resource
 from kvmha.tools.systemd import systemctl
 
 UNIT = "kvmha-update"
@@ -32,7 +32,7 @@ def refuse_second_run(access: NodeAccess, last: UpdateRun | None) -> None:
 
     The caller has the lock of this node: of two that start at the same time, at least one sees the other.
     """
-    status = crm_mon.query(access.host, timeout=TIMEOUT_S)
+    status = LiveCluster(access.host, timeout=TIMEOUT_S).find_status()
     if status is not None:
         for node in status.nodes:
             if node.name == access.here or node.is_guest or not node.is_online:
@@ -68,9 +68,9 @@ def is_running(access: NodeAccess, run: UpdateRun) -> bool:
 def hand_over(access: NodeAccess, run: UpdateRun, options: Sequence[str]) -> str:
     """Have another node go on with an update, and return its name. Raises UserError if none can, CommandError."""
     # A guest that a killed run was moving could be restarted by any change of the configuration.
-    crm_resource.wait_idle(access.host, timeout=IDLE_LIMIT_S)
+    LiveCluster(access.host).wait_until_idle(timeout=IDLE_LIMIT_S)
     cluster_record.write(access.host, run.replace(state=RUNNING, runner=access.here, said=""))
-    status = crm_mon.query(access.host, timeout=TIMEOUT_S)
+    status = LiveCluster(access.host, timeout=TIMEOUT_S).find_status()
     reasons = []
     if status is not None:
         for node in status.nodes:

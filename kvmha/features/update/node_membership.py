@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 
 from kvmha.cluster.state import fence_trials
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
@@ -14,8 +15,7 @@ from kvmha.policy.update_run import NodeNetwork, UpdateRun, find_network_loss
 from kvmha.remedy import about, advise
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
 from kvmha.tools.network import ip_address
-from kvmha.tools.pacemaker import crm_mon
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
+from kvmha.tools.pacemaker.crm_mon import NodeStatus
 from kvmha.tools.systemd import systemctl
 
 QUERY_TIMEOUT_S = 30.0
@@ -55,15 +55,8 @@ sleep 60
 
 def query_member(access: NodeAccess, node: str) -> NodeStatus | None:
     """Return a node as the cluster sees it; None if the cluster does not answer, or does not know it."""
-    status = _query_status(access)
+    status = LiveCluster(access.host).try_status()
     return status.node(node) if status is not None else None
-
-
-def _query_status(access: NodeAccess) -> ClusterStatus | None:
-    try:
-        return crm_mon.query(access.host, timeout=QUERY_TIMEOUT_S)
-    except CommandError:
-        return None
 
 
 def is_in_use(access: NodeAccess, node: str) -> bool:
@@ -81,7 +74,7 @@ def describe_safe_state(access: NodeAccess, run: UpdateRun) -> str:
     node = run.next_node
     if node is None:
         return "every node is updated"
-    status = _query_status(access)
+    status = LiveCluster(access.host).try_status()
     in_use = [member.name for member in status.nodes if _is_in_use(member)] if status is not None else None
     if in_use == []:
         return "no node is in use, and no guest runs: " + advise(f"kvmha undrain {node.node}", "lets them start there")

@@ -155,7 +155,7 @@ def guest_disk(workplace, monkeypatch):
 
     monkeypatch.setattr(cluster_source, "gather_live_snapshot", snapshot)
     monkeypatch.setattr(cib, "query", lambda *_args, **_options: root)
-    monkeypatch.setattr(cib, "apply_edit", lambda _host, edit: edit(cluster.tree))
+    monkeypatch.setattr(cib, "apply_edit", lambda _host, edit, **_how: edit(cluster.tree))
     monkeypatch.setattr(safety, "confirm_majority", lambda _host: None)
     monkeypatch.setattr(libvirt, "import_binding", lambda: None)
     monkeypatch.setattr(libvirt, "Libvirt", lambda *_args: SimpleNamespace(domain=find_domain))
@@ -207,7 +207,7 @@ def test_nothing_is_written_unless_the_cluster_keeps_the_guest_stopped(workplace
     workplace.back_up()
     before = workplace.digest(guest_disk.disk)
 
-    def fail(*_args):
+    def fail(*_args, **_how):
         raise CommandError(("cibadmin",), "exited with 62: Timer expired")
 
     monkeypatch.setattr(cib, "apply_edit", fail)

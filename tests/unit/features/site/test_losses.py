@@ -36,8 +36,9 @@ def home(mocker):
         "kvmha.actions.guest_data.live_cluster.read_definition",
     ):
         mocker.patch(name, return_value=xml)
-    for name in ("query_cluster", "cib.query_document", "safety.query_status", "arrival.log", "open_repository"):
+    for name in ("LiveCluster", "arrival.log", "open_repository"):
         mocker.patch(f"kvmha.features.site.home_disks.{name}")
+    mocker.patch("kvmha.cluster.state.live.cib")
     mocker.patch.object(home_cluster, "own_name", return_value="n1")
     settings = SimpleNamespace(of_guest=lambda _guest: SimpleNamespace(without=("vdb",)))
     mocker.patch.object(home_cluster.backup_settings, "from_description", return_value=settings)
@@ -78,7 +79,7 @@ def test_disks_that_a_way_back_writes_no_longer_count_as_their_last_backup(home,
         f"<cib><configuration><resources><primitive id='{GUEST}'/></resources></configuration></cib>"
     )
     kept_stopped.write_last_backup(root, GUEST, NOTE, "c41d0b62")
-    mocker.patch.object(home_disks.cib, "apply_edit", lambda _host, edit: edit(root))
+    home_disks.LiveCluster().edit.side_effect = lambda edit: edit(root)
     mocker.patch.object(home_disks.stored_disks, "restore_disk", side_effect=KeyboardInterrupt)
     disks = (SimpleNamespace(target="vda", disk=SimpleNamespace(path="")),)
     with pytest.raises(KeyboardInterrupt):

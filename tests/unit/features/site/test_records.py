@@ -84,7 +84,7 @@ def snapshot(pending="", *, is_joining=False):
 def test_after_a_boot_the_last_backup_waits_for_the_cluster_but_not_for_ever(mocker):
     states = [snapshot(is_joining=True), snapshot("Monitoring"), snapshot("Starting"), snapshot()]
     gather = mocker.patch.object(last_backup.guest_watch, "gather_snapshot", side_effect=states)
-    mocker.patch.object(last_backup.cib, "query_document", return_value=cib.load(CLUSTER.replace("db1", "web1")))
+    mocker.patch.object(cib, "query", return_value=CLUSTER.replace("db1", "web1"))
     assert (last_backup.check_last(FakeHost(), "web1"), gather.call_count) == ("n1", len(states))
     for pending, waited_s in (("Starting", last_backup.SETTLE_LIMIT_S), ("Migrating", 0)):
         host = FakeHost()
