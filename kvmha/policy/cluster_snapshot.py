@@ -145,6 +145,8 @@ class Resource(Record):
     is_blocked: bool = False
     has_failed_migration: bool = False
     """Until that is cleared, the cluster has it on the target too."""
+    is_move_deferred: bool = False
+    """kvmha has it unmanaged until the replica on its only target is well."""
     is_orphaned: bool = False
     pending: PendingAction = ""
     clone_max: int | None = None

@@ -128,6 +128,9 @@ def test_in_a_standby_the_guest_runs_on_while_the_monitor_of_its_only_target_tim
     time_out_monitors(world, "n2")
     world.sleep(3 * LOOP_S)
     assert invariants.find_places(world) == {"web1": "n1"}
+    status = world.kvmha("n1", "status").out
+    assert "drbd-web1-vda monitor on n2" in status
+    assert "is-managed" not in status
     world.run("n2", "crm_resource", "--cleanup", "--resource", "drbd-web1-vda", "--node", "n2")
     timers.wait_for_watch(world)
     assert_loop_has_ended(world)

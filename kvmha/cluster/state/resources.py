@@ -16,7 +16,7 @@ from kvmha.policy.cluster_snapshot import ResourceKind, ShownRole, parse_score
 from kvmha.policy.guest_claims import SAME_ON_NODE
 from kvmha.policy.promotion import FAILED_IN_USE
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import Cib, Resource, is_true, kept_stopped, node_status
+from kvmha.tools.pacemaker.cib import Cib, Resource, deferred_moves, is_true, kept_stopped, node_status
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
 from kvmha.tools.pacemaker.cib.values import current_role_name
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
@@ -117,6 +117,7 @@ def _resource(
         parent=resource.parent,
         **_requirements(cib, resource, full, dependencies),
         target_role=cast("ShownRole", full.meta.get("target-role", "Started")),
+        is_move_deferred=deferred_moves.MARK in full.meta,
         is_at_other_site=full.meta.get(kept_stopped.LEAVING, "").startswith(kept_stopped.SITE),
         priority=numbers["priority"],
         stickiness=numbers["resource-stickiness"],

@@ -30,7 +30,14 @@ from kvmha.policy.scheduler_plan import PlannedAction, list_stuck
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, consent, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-from kvmha.tools.pacemaker.cib import Element, deferred_moves, deferred_starts, move_constraint, node_status, target_role
+from kvmha.tools.pacemaker.cib import (
+    Element,
+    deferred_moves,
+    deferred_starts,
+    move_constraint,
+    node_status,
+    target_role,
+)
 
 
 class _Start(Record):

@@ -119,8 +119,9 @@ def judge_management(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
                 said=f"{name} is set: {effect}", remedy=advise(f"pcs property set {name}=", condition=_AFTER_WORK)
             )
             return
-    # The cluster counts a blocked guest as unmanaged too; the point of the actions has its remedy.
-    guests = [guest for guest in snapshot.guests if guest.nodes and not guest.is_managed and not guest.is_blocked]
+    # A guest that is blocked, or waits for a failed replica, is unmanaged too; the point of the actions has its remedy.
+    unmanaged = [guest for guest in snapshot.guests if guest.nodes and not guest.is_managed]
+    guests = [guest for guest in unmanaged if not (guest.is_blocked or guest.is_move_deferred)]
     names = [guest.name for guest in guests]
     if guests:
         remedy = advise(f"pcs resource meta {names[0]} is-managed= maintenance=", condition=_AFTER_WORK)

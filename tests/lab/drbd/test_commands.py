@@ -9,8 +9,8 @@ import pytest
 
 from kvmha import FENCE_MARKS
 from kvmha.lab.plan import VAGRANT
-from kvmha.tools.drbd import events_argv, statistics
 from kvmha.resources.drbd import lasting_file
+from kvmha.tools.drbd import events_argv, statistics
 from kvmha.tools.pacemaker import promotion_constraints
 from tests.lab.drbd.pair import CLONE, RESOURCE, allows_two, without_fencing
 from tests.lab.drbd.test_power_cuts import move

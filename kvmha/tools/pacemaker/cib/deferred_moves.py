@@ -12,7 +12,9 @@ MARK = "kvmha-defer-move"
 def add(root: Element, guest: str) -> None:
     """Have the cluster leave a guest where it is. Its own settings stay as they are."""
     owner = editor.require_element(root, guest)
-    editor.add_block(root, owner, "meta_attributes", f"{MARK}-{guest}", "INFINITY", {"is-managed": "false", MARK: "true"})
+    editor.add_block(
+        root, owner, "meta_attributes", f"{MARK}-{guest}", "INFINITY", {"is-managed": "false", MARK: "true"}
+    )
 
 
 def list_guests(root: Element) -> set[str]:

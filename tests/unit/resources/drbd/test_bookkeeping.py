@@ -180,7 +180,9 @@ def test_a_node_whose_var_stops_answering_takes_over(act, drbd, host, monkeypatc
     act("monitor")
     write = host.write
     host.files[RECORD] = HANGS
-    monkeypatch.setattr(host, "write", lambda path, *a, **k: host.read(path) if path == RECORD else write(path, *a, **k))
+    monkeypatch.setattr(
+        host, "write", lambda path, *a, **k: host.read(path) if path == RECORD else write(path, *a, **k)
+    )
     drbd.lose_peer()
     drbd.cluster["n2"] = "off"
     assert act("promote") == 0

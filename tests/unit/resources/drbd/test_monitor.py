@@ -5,10 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvmha import FENCE_MARKS
-from kvmha.resources.drbd import lasting_file
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.ocf import state_file
-from kvmha.resources.drbd import fencing_wait, late_resume
+from kvmha.resources.drbd import fencing_wait, lasting_file, late_resume
 
 
 def test_a_replica_in_step_is_running(act, reasons):
