@@ -73,6 +73,16 @@ def test_a_guest_whose_target_is_lost_after_the_change_runs_on_another_node():
     assert (recovery.list_troubles(world), invariants.find_leftovers(world)) == ([], [])
 
 
+def test_a_start_waits_for_the_end_of_the_migration():
+    world = begin_migration(STANDBY)
+    assert "waiting" not in world.kvmha("n1", "guest start db1 --dry-run", rc=0).out
+    assert invariants.find_places(world)["db1"] == "n2"
+    done = world.kvmha("n1", "guest start db1", rc=0)
+    assert "db1: waiting for the end of its migration" in done.out + done.err
+    assert invariants.find_places(world)["db1"] == "n3"
+    assert "db1: boots" not in world.story(1000)
+
+
 def test_a_change_without_a_migration_sets_no_constraint():
     world = begin_migration(REBOOT)
     world.settle()

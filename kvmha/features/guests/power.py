@@ -162,7 +162,9 @@ class GuestPower:
         """Have the cluster run the guest, and forget its failures; one that runs keeps running."""
         name = self._name
         host = self._host
-        self._refuse_migration()
+        self._refuse_move(self._live.root)
+        if self._is_migrating() and not self._options.is_dry_run:
+            return self._wait_for_migration().start()
         self._refuse_other_site()
         after = self._live.edited(self._let_run)
         if not self._nodes:
@@ -486,6 +488,17 @@ class GuestPower:
                 failures.clear(self._host, name, timeout=self._timeout_s)
 
     # ------------------------------------------------------------------- waits
+
+    def _wait_for_migration(self) -> GuestPower:
+        """Return the guest after a migration that the cluster has begun by itself, which it may do at any time."""
+        self._options.report(f"{self._name}: waiting for the end of its migration")
+        for _ in self._host.poll(self._read_timeout_s("migrate_to") + self._timeout_s, MOVE_POLL_S):
+            self._store.read()
+            guest = GuestPower(self._operation, self._store, self._name, self._along)
+            if not guest._is_migrating():
+                break
+        guest._refuse_migration()
+        return guest
 
     def _prepare_stop(self, *, is_forced: bool) -> RunningGuest | None:
         """Return the guest on its node, if it runs; the cluster stops none that a failure has blocked."""

@@ -64,7 +64,8 @@ def _advise_move(snapshot: ClusterSnapshot, names: Sequence[str]) -> str:
     for guest in (each for each in snapshot.guests if each.name in names and each.is_movable):
         for node in snapshot.members:
             if node.name not in guest.nodes and not placement.reasons_against(cluster, guest.name, node.name):
-                return "move a guest away: " + advise(f"kvmha migrate {guest.name} {node.name}")
+                condition = _find_condition(snapshot, guest.name)
+                return "move a guest away: " + advise(f"kvmha migrate {guest.name} {node.name}", condition=condition)
     return "stop one of its guests, or make it smaller: none can migrate to another node"
 
 
@@ -94,7 +95,9 @@ def judge_apart(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
         ]
         if free:
             problem = f"{guest.name} and {beside[0]} should run apart, and both run on {guest.nodes[0]}"
-            problems.append(with_remedy(problem, advise(f"kvmha migrate {guest.name} {free[0]}", "separates them")))
+            condition = _find_condition(snapshot, guest.name)
+            remedy = advise(f"kvmha migrate {guest.name} {free[0]}", "separates them", condition=condition)
+            problems.append(with_remedy(problem, remedy))
             names += [guest.name, beside[0]]
     if problems:
         yield ProtectionPoint(
@@ -146,7 +149,7 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
             return advise(f"kvmha guest restart {name} --force", condition="if its console shows that it hangs:")
         is_paused = any(each.reason.endswith(ENDED_BY_RESUME) for each in failures)
         # Any other remark of a monitor ends with its cause.
-        return "then " + advise(f"kvmha guest resume {name}") if is_paused else ""
+        return _advise_next(f"kvmha guest resume {name}", "", _find_condition(snapshot, name)) if is_paused else ""
     if resource is None or resource.kind != GUEST:
         command = f"crm_resource --cleanup --resource {name}"
     else:
@@ -164,20 +167,28 @@ def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
             return advise(f"kvmha migrate {name} --cold", "restarts it elsewhere", condition=condition)
     elif is_watched and not is_blocked and (is_device or any(each.operation == "start" for each in failures)):
         condition = "kvmha tries again when the cause is over; if not:"
-    elif _is_moving(snapshot, name):
-        condition = "when its migration has ended:"
     else:
-        condition = stopped_resources.AFTER_DELAY if stopped_resources.is_start_delayed(snapshot) else ""
-    remedy = advise(command, "(it only clears the failure)", condition=condition)
+        condition = _find_condition(snapshot, name)
+    return _advise_next(command, "(it only clears the failure)", condition)
+
+
+def _advise_next(command: str, reason: str, condition: str) -> str:
+    remedy = advise(command, reason, condition=condition)
     return remedy if condition else "then " + remedy
 
 
-def _is_moving(snapshot: ClusterSnapshot, name: str) -> bool:
+def _find_condition(snapshot: ClusterSnapshot, name: str) -> str:
+    """Return what a command on a resource has to wait for: the cluster or another command may be at work on it."""
     resource = snapshot.resource(name)
-    if resource is not None and resource.pending and (resource.pending == "Migrating" or len(resource.nodes) > 1):
-        return True
+    pending = resource.pending if resource is not None else ""
+    is_on_two_nodes = resource is not None and resource.kind == GUEST and len(resource.nodes) > 1
     moves = (each for each in snapshot.own_constraints if each.kind == own_constraints.MOVE)
-    return any(each.resource == name and not each.is_over(snapshot.at) for each in moves)
+    is_moved = any(each.resource == name and not each.is_over(snapshot.at) for each in moves)
+    if is_moved or pending == "Migrating" or (pending and is_on_two_nodes):
+        return "when its migration has ended:"
+    if pending in ("Starting", "Stopping"):
+        return f"once {name} runs or is stopped:"
+    return stopped_resources.AFTER_DELAY if stopped_resources.is_start_delayed(snapshot) else ""
 
 
 def _describe_failure(failure: FailedOperation) -> str:

@@ -372,6 +372,15 @@ def test_the_failure_of_a_guest_that_migrates_is_cleared_afterwards():
     assert "when its migration has ended: kvmha guest start web1" in point.remedy
 
 
+@pytest.mark.parametrize(
+    ("pending", "condition"),
+    [("Monitoring", ""), ("Migrating", "when its migration has ended:"), ("Starting", "once web2 runs or is stopped:")],
+)
+def test_no_migration_is_advised_at_once_for_a_guest_in_motion(pending, condition):
+    snapshot = WHOLE.replace(resources=(*FENCES, WEB1, WEB1.replace(name="web2", pending=pending)), pairings=APART)
+    assert [remedy.condition for remedy in find_point(snapshot, "apart").remedies] == [condition]
+
+
 def test_a_standby_is_ended_after_the_fencing_of_a_lost_node():
     first, second, *others = WHOLE.nodes
     nodes = (first.replace(is_standby=True), second.replace(is_online=False, is_unclean=True), *others)
