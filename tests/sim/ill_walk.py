@@ -1,4 +1,4 @@
-"""A random walk on the pair whose hosts are ill, and not dead: two ailments at a time, and a command beside them."""
+"""Random walks on clusters whose hosts are ill, and not dead: two ailments at a time, and a command beside them."""
 
 from __future__ import annotations
 
@@ -18,8 +18,9 @@ from tests.sim import (
     repeated_faults,
 )
 from tests.sim.tools import drbd_order, qemu, timers
+from tests.sim.tools.links import HOST_BRIDGE, Links
 from tests.sim.tools.lvm import Lvm
-from tests.sim.walk import LASTING_S, PairWalk
+from tests.sim.walk import LASTING_S, PairWalk, Walk, backed_up_guests
 
 GAPS_S = (0.0, 3.0, 40.0, 200.0)
 """From the first ailment to the second one."""
@@ -84,13 +85,25 @@ def remove_address(world, _node, _chance):
 
 
 def crash_guest(world, _node, chance):
-    repeated_faults.begin_crashes(world, chance.choice(sorted(pair.PLACES)))
+    repeated_faults.begin_crashes(world, chance.choice(sorted(invariants.find_places(world)) or [FOLLOWED]))
 
 
-AILMENTS = (
-    fail_disk,
-    fill_pool,
-    stall_resync,
+def cut_links(world, node, _chance):
+    faults.inject(world, faults.CUT, node)
+
+
+def begin_maintenance(world, node, _chance):
+    set_maintenance(world, node.name, "--update", "true")
+
+
+def set_maintenance(world, name, *change):
+    for partition in invariants.find_partitions(world)[:1]:
+        world.run(partition.members[0].node.name, "crm_attribute", "--node", name, "--name", "maintenance", *change)
+
+
+OF_DRBD = (fail_disk, fill_pool, stall_resync)
+
+OF_ANY_HOST = (
     slow_down_var,
     stick_process,
     hang_qemu,
@@ -101,10 +114,14 @@ AILMENTS = (
     age_certificates,
     remove_address,
     crash_guest,
+    begin_maintenance,
+    cut_links,
 )
 
-TAKE_DATA = {fail_disk, fill_pool, stall_resync, begin_boot_loop}
-"""Two of these leave no host with current data, or none alive, unless they hit the same host."""
+AILMENTS = (*OF_DRBD, *OF_ANY_HOST)
+
+TAKE_DATA = {*OF_DRBD, begin_boot_loop, cut_links}
+"""Two of these leave no host with current data, or no quorum, unless they hit the same host."""
 
 
 @clusters.stored
@@ -117,14 +134,26 @@ def pair_with_address():
     return world
 
 
-class IllWalk(PairWalk):
-    """Each round has two ailments. No guest may restart for them, but one that crashes or whose host dies."""
+@clusters.stored
+def three_nodes_with_address():
+    world = backed_up_guests()
+    for node in world.nodes.values():
+        node.part(Links).add_bridge(HOST_BRIDGE)
+    repeated_faults.add_address(world, FOLLOWED)
+    clusters.age(world)
+    return world
+
+
+class IllWalk(Walk):
+    """On the pair, with two ailments in each round. Only a guest that crashes, or whose host dies, may restart."""
 
     build = staticmethod(pair_with_address)
+    pools = PairWalk.pools
+    ailments = AILMENTS
     lacks = ("backup", "guest rename", "guest remove", "guest stop")
 
-    def __init__(self, seed, length=2, kinds=AILMENTS):
-        super().__init__(seed, length, kinds)
+    def __init__(self, seed, length=2, kinds=()):
+        super().__init__(seed, length, kinds or self.ailments)
 
     def _is_end_due(self):
         return True
@@ -132,7 +161,8 @@ class IllWalk(PairWalk):
     def _make_move(self):
         world = self.world
         chance = self.chance
-        ailments = chance.sample(self.kinds, 2)
+        # Either host may survive a split that comes first, and the next ailment would take the only data.
+        ailments = sorted(chance.sample(self.kinds, 2), key=lambda ailment: ailment is cut_links)
         nodes = [chance.choice(list(world.nodes.values())) for _ in ailments]
         if TAKE_DATA.issuperset(ailments):
             nodes[1] = nodes[0]
@@ -142,7 +172,7 @@ class IllWalk(PairWalk):
             driver.tried[ailment.__name__] += 1
             ailment(world, node, chance)
             world.sleep(seconds)
-        if chance.random() < 0.5:
+        if chance.random() < 0.5 and any(node.is_up and not node.is_cut_off for node in world.nodes.values()):
             line = self._choose_command()
             # What it has to wait for ends in time.
             command = self._type(line)
@@ -169,7 +199,20 @@ class IllWalk(PairWalk):
     def _end_faults(self):
         self._end_ailments()
         faults.end_all(self.world)
+        for partition in invariants.find_partitions(self.world):
+            for name in partition.cib.root.xpath("//node[*/nvpair/@name='maintenance']/@uname"):
+                set_maintenance(self.world, name, "--delete")
+                self.world.part(recovery.Countdown).restart()
         # The hosts compare their clocks in three turns.
         for _ in range(3):
             timers.wait_for_watch(self.world)
         super()._end_faults()
+
+
+class IllNfsWalk(IllWalk):
+    """The same on three nodes with NFS."""
+
+    build = staticmethod(three_nodes_with_address)
+    pools = Walk.pools
+    ailments = OF_ANY_HOST
+    lacks = ("guest rename", "guest remove", "guest stop")

@@ -13,7 +13,7 @@ from collections import Counter
 from pathlib import Path
 
 from tests.sim import remedies
-from tests.sim.ill_walk import IllWalk
+from tests.sim.ill_walk import IllNfsWalk, IllWalk
 from tests.sim.programs import NotPlayed
 from tests.sim.site_walk import SiteWalk
 from tests.sim.system_calls import CHECKOUT
@@ -22,7 +22,7 @@ from tests.sim.world import EPOCH
 
 STORIES = Path(CHECKOUT, "build/walks")
 
-KINDS = {"nfs": Walk, "pair": PairWalk, "ill": IllWalk, "sites": SiteWalk}
+KINDS = {"nfs": Walk, "pair": PairWalk, "ill": IllWalk, "ill-nfs": IllNfsWalk, "sites": SiteWalk}
 
 
 def soak(minutes, first_seed, kinds=KINDS):

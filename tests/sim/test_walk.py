@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from tests.sim import driver, found_seeds
-from tests.sim.ill_walk import AILMENTS, IllWalk
+from tests.sim.ill_walk import AILMENTS, IllNfsWalk, IllWalk
 from tests.sim.plugin import judge
 from tests.sim.site_walk import SiteWalk
 from tests.sim.soak import soak
@@ -43,6 +43,7 @@ def pytest_generate_tests(metafunc):
         chosen = metafunc.config.getoption("--seed")
         seeds = {test_walk: SEEDS, test_walk_on_the_pair: PAIR_SEEDS, test_one_move_on_the_pair: FIRST_MOVES}
         seeds[test_walk_on_ill_hosts] = (1, 3, 4, *found_seeds.ON_ILL_HOSTS)
+        seeds[test_walk_on_ill_hosts_with_nfs] = (1, *found_seeds.ON_ILL_HOSTS_WITH_NFS)
         fixed = seeds.get(metafunc.function, SITE_SEEDS)
         metafunc.parametrize("seed", fixed if chosen is None else [chosen])
 
@@ -67,6 +68,10 @@ def test_one_event(kind, event):
 
 def test_walk_on_ill_hosts(seed):
     try_walk(IllWalk(seed))
+
+
+def test_walk_on_ill_hosts_with_nfs(seed):
+    try_walk(IllNfsWalk(seed))
 
 
 @pytest.mark.parametrize("number", range(len(AILMENTS)), ids=[each.__name__ for each in AILMENTS])
