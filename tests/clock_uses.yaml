@@ -79,7 +79,6 @@ interval:
   kvmha/tools/network/service_clients.py: 3
 
 due:
-  handlers/has-work: 5
   kvmha/actions/backup_store/cluster_records.py: 3
   kvmha/actions/pools/measurement.py: 2
   kvmha/actions/replication/verify.py: 1
@@ -98,6 +97,7 @@ due:
   kvmha/features/backup/timer_run.py: 1
   kvmha/features/incidents/writer.py: 3
   kvmha/features/migration/balance.py: 1
+  kvmha/features/reconcile/observer.py: 1
   kvmha/features/site/home_copies.py: 2
   kvmha/features/site/pull_alerts.py: 2
   kvmha/features/site/pull_disks.py: 1

@@ -21,9 +21,8 @@ UNDO = "undo"
 UNDO_DAYS = 3
 UNDO_KEPT_S = UNDO_DAYS * 86_400
 
-# In a pool that is fuller, no snapshot is made; and those of timers are removed.
 CREATE_LIMIT_PERCENT = 80
-KEEP_LIMIT_PERCENT = 90
+"""In a pool that is fuller, no snapshot is made."""
 
 INCOMPLETE_LIMIT_S = 900.0
 """Seconds after which an incomplete snapshot is one whose process has died."""

@@ -8,7 +8,10 @@ from __future__ import annotations
 from kvmha.record import Record
 
 TIGHT_PERCENT = 95
-"""From here on a pool is watched. handlers/has-work has the same number."""
+"""From here on a pool is watched."""
+
+KEEP_LIMIT_PERCENT = 90
+"""In a pool that is fuller, the snapshots of timers are removed."""
 
 AHEAD_S = 45.0
 """The room has to last for three runs of kvmha cluster watch."""

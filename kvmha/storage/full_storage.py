@@ -69,8 +69,8 @@ def _find_full_thin_pool(host: Host, written: WrittenDisk, timeout: float) -> st
     mapped = [host.read(f"{block_device.BLOCK}/{name}/dm/name").strip() for name in below if name.startswith("dm-")]
     if not mapped:
         return ""
-    full = dmsetup.parse_full_thin_pools(host.run(*dmsetup.THIN_POOLS_ARGV, timeout=timeout).out)
-    return next((name.removesuffix("-tpool") for name in mapped if name in full), "")
+    pools = dmsetup.parse_thin_pools(host.run(*dmsetup.THIN_POOLS_ARGV, timeout=timeout).out)
+    return next((name.removesuffix("-tpool") for name in mapped if name in pools and pools[name].is_full), "")
 
 
 def _try_write(host: Host, path: str, timeout: float) -> int:

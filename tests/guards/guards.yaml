@@ -733,7 +733,7 @@ aborted-cold-move-returns:
 paused-source-is-unblocked:
   harm: a guest whose target is lost in the hand-over stays paused until a person comes
   file: features/reconcile/run.py
-  text: 'functools.partial(unblock_paused_sources, context, repairs.saying("paused source")),'
+  text: 'Step(lambda: unblock_paused_sources(live, saying("paused source")), (on.status, on.domains, on.agent_notes)),'
   instead: ''
   tests:
     - sim/test_paused_source.py::test_the_watch_has_the_guest_restarted_once

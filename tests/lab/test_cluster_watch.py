@@ -111,7 +111,7 @@ def test_a_guest_leaves_a_bridge_without_a_carrier(cluster, undo):
     cluster.wait("all is forgotten", lambda: "network" not in list_marks(cluster))
     for node in cluster.nodes:
         is_idle = ("/usr/lib/kvmha/has-work", "watch")
-        cluster.wait("no Python is started", lambda node=node, argv=is_idle: cluster.run(node, *argv, ok=None).rc)
+        cluster.wait("no command is started", lambda node=node, argv=is_idle: cluster.run(node, *argv, ok=None).rc)
     assert cluster.settled()[NAME] == ("n3",)
 
 

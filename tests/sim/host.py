@@ -23,6 +23,8 @@ from tests.sim.programs import Exit, NotPlayed
 
 USERS = {"root": 0, "nobody": 65534, "hacluster": 107, "haclient": 113, "libvirt-qemu": 64055, "kvm": 104}
 
+NOT_INSTALLED = ("crmadmin",)
+
 
 def fail(process):
     """Play a program that the driver makes fail before it has done anything."""
@@ -70,7 +72,7 @@ class NodeHost(Host):
 
     def _spawn(self, argv, env, streams):
         base = os.path.basename(argv[0])
-        if base in self.node.missing_programs or ("/" in argv[0] and not self.which(argv[0])):
+        if base in (*NOT_INSTALLED, *self.node.missing_programs) or ("/" in argv[0] and not self.which(argv[0])):
             raise CommandMissing(argv, "is not installed")
         play = fail if self.world.step(describe(argv)) else None
         return self.node.spawn(argv, env=env, parent=self.world.process, streams=streams, play=play)

@@ -154,6 +154,7 @@ redirect((os, "symlink"))(lambda process, target, path: process.node.files.add(o
 
 
 @on_files("statvfs", "fstatvfs")
+@redirect((posix, "statvfs"), by_path=True)
 def _statvfs(process, target):
     volume = _entry(process, target).volume
     blocks, free = volume.size // 4096, volume.free // 4096

@@ -17,8 +17,9 @@ from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.nodes import own_name
 from kvmha.policy import disk_snapshots, thin_room
 from kvmha.policy.claims import READ
-from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, DiskSnapshot
+from kvmha.policy.disk_snapshots import DiskSnapshot
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.block.lvm import ThinPool

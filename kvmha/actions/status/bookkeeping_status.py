@@ -9,6 +9,7 @@ from kvmha.host import Host
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import REDUCED, WELL, ProtectionPoint, ProtectionStatus
 from kvmha.remedy import advise, join, with_condition
+from kvmha.tools.linux import unwritable_folders
 
 _RESTART = (
     advise("kvmha drain {node}"),
@@ -17,8 +18,8 @@ _RESTART = (
 )
 
 TEXTS = {
-    unwritable_files.FULL: ("{path} is full, so libvirt may start no guest there", "free space in {path} on {node}"),
-    unwritable_files.READ_ONLY: (
+    unwritable_folders.FULL: ("{path} is full, so libvirt may start no guest there", "free space in {path} on {node}"),
+    unwritable_folders.READ_ONLY: (
         "{path} cannot be written, so libvirt may start no guest there",
         advise("journalctl --dmesg", "says why", node="{node}"),
     ),

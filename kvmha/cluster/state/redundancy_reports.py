@@ -22,7 +22,7 @@ CERTIFICATE_FILES = (
         for folder in ("qemu", "libvirt-migrate")
     ),
 )
-"""Those of libvirt, and of QEMU; a group is in use if its first file is there. handlers/has-work has the same."""
+"""Those of libvirt, and of QEMU; a group is in use if its first file is there."""
 
 TIMEOUT_S = 5.0
 

@@ -5,24 +5,17 @@ Each node publishes its faults in a private attribute, which needs no file.
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterator
 from xml.etree import ElementTree
 
 from kvmha.host import CommandError, Host
+from kvmha.tools.linux import unwritable_folders
 from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
 ATTRIBUTE = "kvmha-bookkeeping-1"
 """Words of the form FAULT:PATH. Another form gets another number."""
 
-FULL = "full"
-READ_ONLY = "read-only"
 OUTDATED = "outdated"
-
-FOLDERS = ("/run", "/var", "/var/lib/kvmha", "/var/lib/libvirt", "/var/lib/pacemaker", "/var/log")
-LEAST_BYTES = 16 << 20
-"""handlers/has-work has the same folders, and the same limit."""
 
 SAVE_S = 5.0
 """For Pacemaker to save a change."""
@@ -32,7 +25,7 @@ TIMEOUT_S = 10.0
 
 def publish(host: Host) -> None:
     """Tell the cluster of this node's faults, or that they are over. Raises CommandError."""
-    words = list_unwritable(host)
+    words = unwritable_folders.list_faults(host)
     if _is_saved_cib_outdated(host):
         words.append(f"{OUTDATED}:{CIB_FILE}")
     attrd_updater.write(host, ATTRIBUTE, " ".join(words), timeout=TIMEOUT_S)
@@ -45,32 +38,6 @@ def query(host: Host) -> list[tuple[str, str, str]]:
     except CommandError:
         return []
     return [(node, *word.partition(":")[::2]) for node in sorted(texts) for word in texts[node].split()]
-
-
-def list_unwritable(host: Host) -> list[str]:
-    """Return the words for this node's file systems that are full or read-only. Raises CommandError."""
-    return host.call_with_timeout(lambda: list(_find_unwritable(host)), what="/var", timeout=TIMEOUT_S)
-
-
-def _find_unwritable(host: Host) -> Iterator[str]:
-    """Yield a word for each such file system, with the first of its folders."""
-    faults: dict[int, str] = {}
-    for folder in FOLDERS:
-        try:
-            device = host.inode(folder)[0]
-            space = os.statvfs(folder)
-        except FileNotFoundError:
-            continue
-        except OSError:
-            yield f"{READ_ONLY}:{folder}"
-            continue
-        # Pacemaker is not root, and gets none of the reserved blocks. btrfs counts no inodes.
-        is_full = space.f_bavail * space.f_frsize < LEAST_BYTES or (space.f_files and not space.f_favail)
-        if space.f_flag & os.ST_RDONLY:
-            faults.setdefault(device, f"{READ_ONLY}:{folder}")
-        elif is_full:
-            faults.setdefault(device, f"{FULL}:{folder}")
-    yield from faults.values()
 
 
 def _is_saved_cib_outdated(host: Host) -> bool:

@@ -28,9 +28,10 @@ from kvmha.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_plan import GuestBackupSettings
-from kvmha.policy.disk_snapshots import BACKUP, KEEP_LIMIT_PERCENT
+from kvmha.policy.disk_snapshots import BACKUP
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.stored_backups import Backup
+from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.record import plain
 from kvmha.remedy import about, advise
 from kvmha.store.decoding import from_plain

@@ -9,7 +9,7 @@ from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.guest_sizes import can_migrate
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
-from kvmha.cluster.state import fence_trials, unwritable_files
+from kvmha.cluster.state import fence_trials
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.policy import fencing_proof, guest_state
 from kvmha.policy.address_ranges import is_in_network
@@ -18,6 +18,7 @@ from kvmha.policy.network_links import split_zone
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
 from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.linux import unwritable_folders
 from kvmha.tools.network import rtnetlink, service_probe
 from kvmha.tools.pacemaker import promotion_constraints
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
@@ -113,7 +114,7 @@ def _find_networks(ip: str) -> set[int]:
 
 def _why_unwritable(context: MigrationContext) -> str:
     """Return where libvirt cannot write. A start makes space in /run by itself."""
-    for word in unwritable_files.list_unwritable(context.host):
+    for word in unwritable_folders.list_faults(context.host):
         fault, _, folder = word.partition(":")
         if folder.startswith("/var"):
             return f"{folder} is {fault}"

@@ -24,7 +24,7 @@ STATE_FOLDER = "double-runs"
 OFFLINE_FILE = ("watch", "offline-nodes")
 
 OFFLINE_INTERVAL_S = 240.0
-"""Seconds between two questions to nodes that are offline; handlers/has-work starts a run for it every five minutes."""
+"""Seconds between two questions to nodes that are offline; ``triggers.offline_time`` starts a run for it."""
 
 
 def report_double_runs(context: MigrationContext, facts: Facts, say: Callable[[str], None]) -> bool:

@@ -11,7 +11,7 @@ from kvmha.cluster.facts import Facts
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile import causes
-from kvmha.features.reconcile.retries import Retries
+from kvmha.features.reconcile.retries import AGAIN_S, Retries
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
 from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import Document, Resource, node_status, simulated_events, target_role
@@ -21,10 +21,8 @@ from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
 TIMEOUT_S = 30.0
 
-AGAIN_S = 70.0
+START_AGAIN_S = 70.0
 """With a turn of the timer before and after it, the next attempt comes within two minutes."""
-
-DEAD_DISK_AGAIN_S = 3600.0
 
 RETRIED = ("start", "monitor", "promote")
 
@@ -56,7 +54,7 @@ def _choose_pause(context: MigrationContext, resource: Resource) -> float:
     """Return the seconds between two attempts: a replica on a dead disk waits for a person, and not for them."""
     attributes = node_status.transient_attributes(context.document.root).get(context.here, {})
     has_dead_disk = FAILED_DISK_PREFIX + resource.params.get("drbd_resource", "") in attributes
-    return DEAD_DISK_AGAIN_S if has_dead_disk else AGAIN_S
+    return AGAIN_S if has_dead_disk else START_AGAIN_S
 
 
 def _name_start(resource: Resource) -> str:

@@ -26,8 +26,8 @@ from kvmha.policy import guest_state, pool_state, pool_users, thin_room
 from kvmha.policy.guest import GuestState
 from kvmha.policy.pools import PoolDisk
 from kvmha.tools.block import thin_pools
+from kvmha.tools.block.dmsetup import PoolSpace
 from kvmha.tools.block.lvm import ThinPool
-from kvmha.tools.block.thin_pools import PoolSpace
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.qemu import qemu_process

@@ -1,15 +1,15 @@
-"""One run of kvmha cluster watch on this node.
+"""One run of kvmha cluster watch on this node: its steps, and what wakes each of them.
 
-handlers/has-work writes what it sees of the configuration, standbys, carriers, devices, shares, images, domains,
-starts, fail counts, stale history and DRBD peers to SEEN, and no Python is started while that is the same as DONE. A
-run that is unfinished, fails or is killed leaves none.
+A step tells whether it is done. Until all are, and also after a run that fails or is killed, each turn of the timer
+starts a run. Then only a trigger does. Every run takes all steps.
 """
 
 from __future__ import annotations
 
 import contextlib
-import functools
 from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
 
 from kvmha.actions.command_frame.frame import Repairs, record_repairs
 from kvmha.actions.guest_config import restart_maintenance
@@ -42,6 +42,7 @@ from kvmha.features.reconcile import (
     thin_pool_repairs,
     transition_loops,
 )
+from kvmha.features.reconcile import triggers as on
 from kvmha.features.reconcile.failed_fencings import retry_fencings
 from kvmha.features.reconcile.failed_migrations import end_stays, free_guests
 from kvmha.features.reconcile.failed_starts import retry_starts
@@ -49,6 +50,7 @@ from kvmha.features.reconcile.outdated_coordinator import update_coordinator
 from kvmha.features.reconcile.paused_sources import unblock_paused_sources
 from kvmha.features.reconcile.resync_order import order_resyncs
 from kvmha.features.reconcile.retries import Retries
+from kvmha.features.reconcile.triggers import DONE, SEEN
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
@@ -60,12 +62,17 @@ from kvmha.tools.pacemaker import consent, lost_nodes, node_clocks, rest
 from kvmha.tools.pacemaker.cib import Element, disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
-SEEN = "/run/kvmha/watch.seen"
-DONE = "/run/kvmha/watch.done"
 LOCK = "/run/kvmha/watch.lock"
 
 HISTORY_WAIT_S = 6.0
 HISTORY_INTERVAL_S = 3.0
+
+
+class Step(NamedTuple):
+    """A step of the watch."""
+
+    run: Callable[[], bool]
+    wakes_on: tuple[Callable[..., object], ...]
 
 
 def remove_history_soon(host: Host) -> None:
@@ -114,75 +121,87 @@ def _take_lock(host: Host, say: Callable[[str], None]) -> int | None:
 
 
 def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list[str]:
-    """Return the errors. A step with the plain ``say`` only publishes what it sees, or opens a frame of its own."""
-    context = MigrationContext(host)
+    """Return the errors."""
+    live = MigrationContext(host)
     retries = Retries(host, say, repairs.saying("new attempt"))
-    access = NodeAccess(host, context.here)
-    end_restart = functools.partial(
-        restart_maintenance.end_if_orphaned, access, context.cib, context.status, repairs.saying("maintenance mode")
-    )
-    if not context.status.has_majority:
+    if not live.status.has_majority:
         # In maintenance mode no lost node is fenced.
-        end_restart()
-        retry_fencings(context, retries)
+        _end_restart(live, repairs)
+        retry_fencings(live, retries)
         return []
-    text = context.document.text
-    nodes = tuple(node.replace(node=context.here) for node in gather_definitions(host, text))
+    text = live.document.text
+    nodes = tuple(node.replace(node=live.here) for node in gather_definitions(host, text))
     facts = facts_from_files(cib=text, nodes=nodes, now=host.wall_clock())
-    steps: tuple[Callable[[], bool], ...] = (
-        functools.partial(_compare_clocks, context),
-        functools.partial(thin_pool_repairs.release_metadata_snapshots, host, repairs.saying("thin pool")),
-        functools.partial(full_pools.guard_thin_pools, context, repairs.saying("thin pool")),
-        functools.partial(thin_pool_repairs.switch_zeroing_on, context, repairs.saying("thin pool")),
-        functools.partial(update_coordinator, context, repairs.saying("outdated DC")),
-        functools.partial(definition_copies.renew, host, context.here, text),
-        end_restart,
-        functools.partial(transition_loops.break_loops, context, retries, repairs.saying("transition loop")),
-        functools.partial(_note_standby, context),
-        functools.partial(configurations.follow_configuration, context, say),
-        functools.partial(configurations.publish_lost, context),
-        functools.partial(configurations.share_left_disks, context, repairs.saying("lost disk move")),
-        functools.partial(drbd_secret.require_secret, context, repairs.saying("secret of DRBD")),
-        functools.partial(order_resyncs, context, repairs.saying("order of resyncs")),
-        functools.partial(replicas.outdate_absent_peers, context, repairs.saying("absent replica")),
-        functools.partial(replicas.remove_snapshots, context, repairs.saying("removed snapshot")),
-        functools.partial(replicas.catch_up, context, say),
-        functools.partial(apply_when_quiet, host, functools.partial(_record_disks, context, facts)),
-        functools.partial(networks.publish_and_rank, context, facts, say),
-        functools.partial(lost_redundancy.report_redundancy, context, facts.cut_networks, say),
-        functools.partial(_publish_files, context, facts),
-        functools.partial(_publish_starts, host),
-        functools.partial(catch_up.start_if_due, host, context.document, context.here),
-        functools.partial(unblock_paused_sources, context, repairs.saying("paused source")),
-        functools.partial(dead_moves.remove_dead_moves, context, repairs.saying("left constraint")),
-        functools.partial(dead_shutdowns.call_off_dead_shutdowns, context, repairs.saying("left shutdown")),
-        functools.partial(closed_disks.untie_closed_disks, context, repairs.saying("closed disk")),
-        functools.partial(old_forms.migrate_old_forms, context, repairs.saying("old form")),
-        functools.partial(blocked_guests.resume_blocked_guests, context, repairs.saying("I/O error")),
-        functools.partial(free_guests, context, facts, retries, say),
-        functools.partial(end_stays, context, facts, retries),
-        functools.partial(networks.move_guest_away, context, facts, say),
-        functools.partial(room_elsewhere.move_paused_guest, context, say),
-        functools.partial(addresses.record_addresses, context, say),
-        functools.partial(answered_probes.record_answers, context),
-        functools.partial(history.forget_migrations, context),
-        functools.partial(history.clear_last_failures, host, context.here),
-        functools.partial(retry_starts, context, facts, retries),
-        functools.partial(_forget_retries, context, retries),
-        functools.partial(double_runs.report_double_runs, context, facts, say),
-    )
     errors = []
     # After an action there may be more to do.
-    is_done = not node_status.has_pending_action(context.document.root)
-    for step in steps:
+    is_done = not node_status.has_pending_action(live.document.root)
+    for step in list_steps(live, facts, retries, say, repairs):
         try:
-            is_done = step() and is_done
+            is_done = step.run() and is_done
         except (CommandError, UserError, OSError) as error:
             errors.append(str(error))
     if is_done and not errors:
         with contextlib.suppress(FileNotFoundError):
             host.rename(SEEN, DONE)
     return errors
+
+
+def list_steps(
+    live: MigrationContext, facts: Facts, retries: Retries, say: Callable[[str], None], repairs: Repairs
+) -> tuple[Step, ...]:
+    """Return the steps in order. One with the plain ``say`` only publishes what it sees, or opens its own frame."""
+    host = live.host
+    saying = repairs.saying
+    cluster = (on.configuration, on.status)
+    # A failure is tried again when its cause has gone.
+    causes = (*cluster, on.unwritable, on.shares, on.devices, on.networks)
+    return (
+        Step(lambda: _compare_clocks(live), (on.clocks,)),
+        Step(lambda: thin_pool_repairs.release_metadata_snapshots(host, saying("thin pool")), (on.thin_pools,)),
+        Step(lambda: full_pools.guard_thin_pools(live, saying("thin pool")), (*cluster, on.thin_pools, on.domains)),
+        Step(lambda: thin_pool_repairs.switch_zeroing_on(live, saying("thin pool")), (on.thin_pools,)),
+        Step(lambda: update_coordinator(live, saying("outdated DC")), cluster),
+        Step(lambda: definition_copies.renew(host, live.here, live.document.text), (on.configuration,)),
+        Step(lambda: _end_restart(live, repairs), cluster),
+        Step(lambda: transition_loops.break_loops(live, retries, saying("transition loop")), cluster),
+        Step(lambda: _note_standby(live), (on.status, on.members)),
+        Step(lambda: configurations.follow_configuration(live, say), (*cluster, on.members)),
+        Step(lambda: configurations.publish_lost(live), (on.status, on.lost_configurations)),
+        Step(lambda: configurations.share_left_disks(live, saying("lost disk move")), (*cluster, on.domains)),
+        Step(lambda: drbd_secret.require_secret(live, saying("secret of DRBD")), (on.drbd_secret, on.drbd_peers)),
+        Step(lambda: order_resyncs(live, saying("order of resyncs")), (on.drbd_peers,)),
+        Step(lambda: replicas.outdate_absent_peers(live, saying("absent replica")), (*cluster, on.drbd_peers)),
+        Step(lambda: replicas.remove_snapshots(live, saying("removed snapshot")), cluster),
+        Step(lambda: replicas.catch_up(live, say), (*cluster, on.drbd_peers, on.thin_pools)),
+        Step(lambda: apply_when_quiet(host, partial(_record_disks, live, facts)), (*cluster, on.domains, on.shares)),
+        Step(lambda: networks.publish_and_rank(live, facts, say), (*cluster, on.networks)),
+        Step(lambda: lost_redundancy.report_redundancy(live, facts.cut_networks, say), (on.redundancy, on.clocks)),
+        Step(lambda: _publish_files(live, facts), (*cluster, on.shares, on.devices, on.images)),
+        Step(lambda: _publish_starts(host), (on.agent_notes,)),
+        Step(lambda: catch_up.start_if_due(host, live.document, live.here), (on.configuration, on.images)),
+        Step(lambda: unblock_paused_sources(live, saying("paused source")), (on.status, on.domains, on.agent_notes)),
+        Step(lambda: dead_moves.remove_dead_moves(live, saying("left constraint")), (on.configuration,)),
+        Step(lambda: dead_shutdowns.call_off_dead_shutdowns(live, saying("left shutdown")), (on.domains,)),
+        Step(lambda: closed_disks.untie_closed_disks(live, saying("closed disk")), (on.configuration, on.open_disks)),
+        Step(lambda: old_forms.migrate_old_forms(live, saying("old form")), cluster),
+        Step(lambda: blocked_guests.resume_blocked_guests(live, saying("I/O error")), (on.domains,)),
+        Step(lambda: free_guests(live, facts, retries, say), causes),
+        Step(lambda: end_stays(live, facts, retries), causes),
+        Step(lambda: networks.move_guest_away(live, facts, say), (on.status, on.networks)),
+        Step(lambda: room_elsewhere.move_paused_guest(live, say), (on.domains,)),
+        Step(lambda: addresses.record_addresses(live, say), (on.configuration, on.domains)),
+        Step(lambda: answered_probes.record_answers(live), (on.configuration, on.agent_notes)),
+        Step(lambda: history.forget_migrations(live), (on.status,)),
+        Step(lambda: history.clear_last_failures(host, live.here), cluster),
+        Step(lambda: retry_starts(live, facts, retries), causes),
+        Step(lambda: _forget_retries(live, retries), cluster),
+        Step(lambda: double_runs.report_double_runs(live, facts, say), (on.domains, on.offline_time)),
+    )
+
+
+def _end_restart(context: MigrationContext, repairs: Repairs) -> bool:
+    say = repairs.saying("maintenance mode")
+    return restart_maintenance.end_if_orphaned(NodeAccess(context.host, context.here), context.cib, context.status, say)
 
 
 def _forget_retries(context: MigrationContext, retries: Retries) -> bool:

@@ -26,7 +26,8 @@ from kvmha.nodes.lock import HeldError
 from kvmha.policy import disk_snapshots
 from kvmha.policy.claims import READ
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, KEEP_LIMIT_PERCENT, UNDO, DiskSnapshot
+from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
+from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
 

@@ -30,8 +30,9 @@ from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.interruption import Undisturbed
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.disk_snapshots import KEEP_LIMIT_PERCENT, DiskSnapshot, join_parts
+from kvmha.policy.disk_snapshots import DiskSnapshot, join_parts
 from kvmha.policy.pools import PoolDisk
+from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from kvmha.policy.thin_room import Space
+from kvmha.record import Record
+
 _COLUMNS = ("dmsetup", "info", "--columns", "--noheadings", "--options")
 
 THIN_POOLS_ARGV = ("dmsetup", "status", "--noflush", "--target", "thin-pool")
@@ -11,27 +14,30 @@ POOL_SUFFIX = "-tpool"
 """Of the device that LVM makes for a thin pool with volumes."""
 
 
-def parse_full_thin_pools(text: str) -> list[str]:
-    """Return the thin pools that allocate no more: out of data space, or read-only with their metadata nearly used up.
+class PoolSpace(Record):
+    """How full a thin pool is now."""
+
+    data: Space
+    metadata: Space
+    is_full: bool
+    """It allocates no more: it is out of data space, or read-only with its metadata nearly used up."""
+    has_snapshot: bool = False
+    """There is a snapshot of its metadata."""
+
+
+def parse_thin_pools(text: str) -> dict[str, PoolSpace]:
+    """Return by device the pools in the answer to THIN_POOLS_ARGV.
 
     A line is ``NAME: START LENGTH thin-pool TRANSACTION USED/TOTAL USED/TOTAL ROOT MODE ...``, first of the metadata
     (the kernel's admin-guide/device-mapper/thin-provisioning.rst). It keeps back a tenth of that at most.
     """
-    full = []
+    pools = {}
     for name, _, rest in (line.partition(": ") for line in text.splitlines()):
-        words = rest.split()
-        if len(words) < 8:
-            continue
-        used, _, total = words[4].partition("/")
-        if words[7] == "out_of_data_space" or (words[7] == "ro" and int(used) >= int(total) * 0.9):
-            full.append(name)
-    return full
-
-
-def parse_metadata_snapshots(text: str) -> dict[str, bool]:
-    """Return by device whether a thin pool has a snapshot of its metadata: the ROOT of such a line."""
-    lines = (line.partition(": ") for line in text.splitlines())
-    return {name: words[6] != "-" for name, _, rest in lines if len(words := rest.split()) >= 8}
+        if len(words := rest.split()) >= 8:
+            metadata, data = (Space(used=int(a), total=int(b)) for a, b in (word.split("/") for word in words[4:6]))
+            is_full = words[7] == "out_of_data_space" or (words[7] == "ro" and metadata.used >= metadata.total * 0.9)
+            pools[name] = PoolSpace(data=data, metadata=metadata, is_full=is_full, has_snapshot=words[6] != "-")
+    return pools
 
 
 def parse_pools_without_zeroing(text: str) -> list[str]:

@@ -373,7 +373,8 @@ def query_foreign_snapshots(host: Host) -> list[str]:
 
 
 def _query_metadata_snapshots(host: Host) -> dict[str, bool]:
-    return dmsetup.parse_metadata_snapshots(host.run(*dmsetup.THIN_POOLS_ARGV, timeout=TIMEOUT_S).out)
+    pools = dmsetup.parse_thin_pools(host.run(*dmsetup.THIN_POOLS_ARGV, timeout=TIMEOUT_S).out)
+    return {device: pool.has_snapshot for device, pool in pools.items()}
 
 
 def _message_argv(name: str) -> tuple[str, ...]:

@@ -8,9 +8,9 @@ from collections.abc import Iterable
 from kvmha.host import CommandError, Host
 from kvmha.policy import thin_layout
 from kvmha.policy.thin_layout import ThinLayout
-from kvmha.policy.thin_room import Space
 from kvmha.record import Record
 from kvmha.tools.block import block_device, dmsetup, lvm
+from kvmha.tools.block.dmsetup import PoolSpace
 
 # Seconds after which a full pool fails the writes that wait; with 0 never. It is read when a pool becomes full.
 NO_SPACE_TIMEOUT = "/sys/module/dm_thin_pool/parameters/no_space_timeout"
@@ -21,15 +21,6 @@ STATUS_TIMEOUT_S = 10.0
 LAYOUTS_ARGV = (*lvm.LIST_ARGV[:-1], "vg_name,lv_name,segtype,chunk_size,lv_kernel_major,lv_kernel_minor")
 GROUPS_ARGV = ("vgs", *lvm.LIST_ARGV[1:-1], "vg_name,vg_tags,lv_count,vg_free")
 DEVICES_ARGV = ("pvs", *lvm.LIST_ARGV[1:-1], "vg_name,pv_major,pv_minor")
-
-
-class PoolSpace(Record):
-    """How full a thin pool is now."""
-
-    data: Space
-    metadata: Space
-    is_full: bool
-    """It allocates no more."""
 
 
 class Group(Record):
@@ -47,15 +38,8 @@ def query_spaces(host: Host, names: list[str]) -> dict[str, PoolSpace]:
 
 def parse_spaces(text: str, names: list[str]) -> dict[str, PoolSpace]:
     """Return those of these pools that the answer to ``dmsetup.THIN_POOLS_ARGV`` has."""
-    full = dmsetup.parse_full_thin_pools(text)
-    spaces = {}
-    lines = {mapped: rest.split() for mapped, _, rest in (line.partition(": ") for line in text.splitlines())}
-    for name in names:
-        mapped = dmsetup.name_pool_device(name)
-        if len(words := lines.get(mapped, ())) >= 8:
-            metadata, data = (Space(used=int(a), total=int(b)) for a, b in (word.split("/") for word in words[4:6]))
-            spaces[name] = PoolSpace(data=data, metadata=metadata, is_full=mapped in full)
-    return spaces
+    pools = dmsetup.parse_thin_pools(text)
+    return {name: pools[device] for name in names if (device := dmsetup.name_pool_device(name)) in pools}
 
 
 def query_without_zeroing(host: Host, devices: Iterable[str]) -> list[str]:

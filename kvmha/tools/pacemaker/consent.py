@@ -1,6 +1,6 @@
 """Which resources kvmha may act on without a command: those of its own agents, while the cluster manages them.
 
-Whether a unit runs in a cluster at all is decided before Python starts, by is_invited in handlers/has-work.
+Whether a unit runs in a cluster at all is decided before its command starts, in reconcile/has_work.py.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ SEEN_WITHIN_S = 30.0
 JUMP_S = 2.0
 
 RENEW_S = 3600
-"""Clocks drift. handlers/has-work has this too."""
+"""Clocks drift. The watch wakes every hour for this."""
 
 
 class Reading(Record):

@@ -1,4 +1,4 @@
-"""Tell handlers/has-work until when a timer has nothing to do, so that its service starts no Python.
+"""Tell handlers/has-work until when a timer has nothing to do, so that its service starts no command.
 
 Before each run, has-work writes what it sees of the configuration, this node's guests and its snapshots to TIMER.seen.
 TIMER.rest has two times, and below them that text as it was before the run. The timer rests only between those times,
@@ -6,8 +6,6 @@ and while has-work sees the same. So a change during the run ends the rest too.
 """
 
 from __future__ import annotations
-
-import contextlib
 
 from kvmha.host import Host
 
@@ -39,16 +37,40 @@ class TimerRest:
         """Have the timer rest until that time of the wall clock. A failure only costs the next start."""
         path = f"{FOLDER}/{self._timer}.rest"
         until = min(due_at, self.began_at + LONGEST_S)
-        with contextlib.suppress(OSError):
+        try:
             self._host.write(path, f"{int(self.began_at)} {int(until)}\n{self._seen}")
             if self._read_seen() != self._seen:
                 self._host.remove(path)
+        except OSError:
+            return
 
     def _read_seen(self) -> str:
         try:
             return self._host.read(f"{FOLDER}/{self._timer}.seen")
         except OSError:
             return ""
+
+
+def is_resting(host: Host, timer: str, seen: str, now: int) -> bool:
+    """Note what has-work sees, and tell whether the timer rests."""
+    if not note_seen(host, f"{FOLDER}/{timer}.seen", seen):
+        return False
+    try:
+        times, _, before = host.read(f"{FOLDER}/{timer}.rest").partition("\n")
+        begin, end = map(int, times.split())
+    except (OSError, ValueError):
+        return False
+    return begin <= now < end and before == seen
+
+
+def note_seen(host: Host, path: str, seen: str) -> bool:
+    """Write what has-work sees, and tell whether that has worked. In a full /run no earlier text stays."""
+    try:
+        host.remove(path)
+        host.write(path, seen)
+    except OSError:
+        return False
+    return True
 
 
 def end_rest(host: Host, timer: str) -> None:

@@ -26,7 +26,7 @@ stat --format=%Y -- "$0/missing"
 sysctl --quiet --load="$0/missing"
 """.splitlines()
 
-CLOCKS = ("date +%s", "date +%s.%N", "date +%z", 'stat --format=%y "$0/file"')
+CLOCKS = ("date +%s.%N", 'stat --format=%y "$0/file"')
 """Only the form of their answers is compared."""
 
 

@@ -49,7 +49,7 @@ grep -qrE --exclude=hosts n1 etc; echo $?; grep -l 'n[0-9]' etc/*; grep -hs '^12
 grep -qF '(' etc/hosts
 grep -c n1 etc/hosts; grep -c none etc/hosts; grep -o 'n[0-9]*' etc/hosts; grep -El -e '^(a|no)' -e first etc/*
 a=7; echo $((a * 100)) $((3 - a)); echo 'p: 1/2 3 4' | { IFS=' /' read -r a b c _; echo "$a|$b|$c"; }
-cksum etc/hosts; cksum missing; touch etc/.dot; ls -A etc; head -n 1 missing etc/*
+touch etc/.dot; ls -A etc; head -n 1 missing etc/*
 sed 's/#.*//; s/[[:space:]]\{1,\}/ /g' etc/hosts; sed -n 's/^10\(.\)/&\1/p' etc/hosts; sed -i '/^127.*t$/d' etc/hosts
 chown --reference=etc/hosts etc/other; echo $?; chown --reference=missing etc/other; echo $?
 du --total --apparent-size --block-size=1M etc/*

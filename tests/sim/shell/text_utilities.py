@@ -9,12 +9,9 @@ import os
 import re
 import signal
 import time
-import zlib
 
 from tests.sim.programs import NotPlayed
 from tests.sim.shell.streams import decode, encode, write_text
-
-MIRRORED_BYTES = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 
 SED_COMMAND = re.compile(r"\s*(?:s(.)((?:\\.|(?!\1).)*)\1((?:\\.|(?!\1).)*)\1([gp]*)|/((?:\\.|[^/])*)/d)\s*;?")
 
@@ -135,15 +132,6 @@ def run_cmp(call):
 def run_sha256sum(call):
     (name,) = call.parse_options()[1] or ["-"]
     return f"{hashlib.sha256(encode(call.read(name))).hexdigest()}  {name}\n"
-
-
-def run_cksum(call):
-    """Print the CRC of POSIX, which is zlib's with the bits in the other order, over the content and its length."""
-    (name,) = call.parse_options()[1]
-    content = encode(call.read(name))
-    summed = content + len(content).to_bytes(8, "little").rstrip(b"\0")
-    mirrored = zlib.crc32(summed.translate(MIRRORED_BYTES), 0xFFFFFFFF)
-    return f"{int(f'{mirrored:032b}'[::-1], 2)} {len(content)} {name}\n"
 
 
 def run_base64(call):

@@ -147,7 +147,7 @@ def sleep(process):
 @program("date")
 def date(process):
     now = process.node.wall_clock()
-    answers = {("+%s.%N",): f"{now:.9f}", ("+%s",): int(now), ("+%z",): "+0000"}
+    answers = {("+%s.%N",): f"{now:.9f}"}
     answers[('+{"at": %s.%N}',)] = f'{{"at": {now:.9f}}}'
     if process.argv[1:] not in answers:
         raise NotPlayed(" ".join(process.argv))
@@ -159,9 +159,6 @@ def timeout(process):
     _, seconds, *argv = process.argv
     if seconds.startswith("-"):
         raise NotPlayed(f"timeout {seconds}")
-    if argv[0] == "crmadmin":
-        # The simulated nodes lack it.
-        return 127
     child = start_child(process, argv)
     if process.world.wait_until(lambda: not child.is_alive, float(seconds)):
         return child.rc
