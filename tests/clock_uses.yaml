@@ -186,6 +186,6 @@ shown:
   kvmha/features/site/way_back.py: 1
   kvmha/features/update/guest_moves.py: 1
   kvmha/features/update/rolling_update.py: 1
-  kvmha/host.py: 1
+  kvmha/host/__init__.py: 1
   kvmha/ocf/tracing.py: 1
   kvmha/trace/__init__.py: 1

@@ -36,7 +36,7 @@ def modules_of(checkout, *words):
 
 def ours(modules):
     """Return kvmha's, without the one that stands in where Python was built without pidfd_open."""
-    stand_in = set() if hasattr(os, "pidfd_open") else {"kvmha.system_calls"}
+    stand_in = set() if hasattr(os, "pidfd_open") else {"kvmha.host.system_calls"}
     return {name for name in modules if name.partition(".")[0] == "kvmha"} - stand_in
 
 

@@ -50,7 +50,7 @@ OF_A_REPLICA = {
     "kvmha.resources", "kvmha.resources.drbd", "kvmha.resources.drbd.params", "kvmha.resources.drbd.replica_state",
     "kvmha.resources.drbd.lasting_file", "kvmha.resources.drbd.peer_data_store", "kvmha.resources.drbd.promotion_score",
 }  # fmt: skip
-FOR_SYSTEM_CALLS = set() if hasattr(os, "pidfd_open") else {"kvmha.system_calls", "os"}
+FOR_SYSTEM_CALLS = set() if hasattr(os, "pidfd_open") else {"kvmha.host.system_calls", "os"}
 """What a monitor has to load on a Python that was built without this call. That of a distribution has it."""
 
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
@@ -91,12 +91,12 @@ def modules_of(agent, params, setup="", before=()):
 
 @pytest.fixture
 def guest(tmp_path):
-    """Have a process with a guest's arguments, and libvirt's word for it in a status file."""
+    """Have a process with a guest's arguments and pid file, and libvirt's word for it in a status file."""
     script = "import time; time.sleep(300)"
     argv = [sys.executable, "-S", "-c", script, "-name", "guest=web1,debug-threads=on", "-uuid", UUID]
-    with subprocess.Popen(argv) as process:
+    with (tmp_path / "web1.pid").open("w") as pid_file, subprocess.Popen(argv, stdin=pid_file) as process:
         (tmp_path / "web1.xml").write_text(
-            f"<domstatus state='running' reason='booted' pid='{process.pid}'>\n</domstatus>\n"
+            f"<domstatus state='running' reason='booted' pid='{process.pid}'>\n<uuid>{UUID}</uuid></domstatus>\n"
         )
         yield
         process.kill()
@@ -130,10 +130,17 @@ def test_the_monitor_of_a_guest_loads_nothing_heavy(checkout, tmp_path, guest, s
 
 @pytest.mark.system
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a network namespace of its own")
-def test_the_monitor_of_an_address_loads_nothing_heavy(checkout):
+def test_the_monitor_of_an_address_loads_nothing_heavy(checkout, tmp_path):
     # The loopback address is in every namespace; FloatingIP refuses to start it, and sees it like any other.
     up = ("unshare", "-n", "sh", "-c", 'ip link set lo up && ip addr add 192.0.2.10/32 dev lo && exec "$@"', "sh")
-    code, modules = modules_of(checkout / "agents" / "FloatingIP", {"ip": "192.0.2.10"}, before=up)
+    setup = (
+        f"sys.path.append({str(checkout)!r})\n"
+        "import kvmha.ocf.state_file\n"
+        f"kvmha.ocf.state_file.FOLDER = {str(tmp_path)!r}\n"
+    )
+    # The first monitor writes the state file, as a start does.
+    modules_of(checkout / "agents" / "FloatingIP", {"ip": "192.0.2.10"}, setup, before=up)
+    code, modules = modules_of(checkout / "agents" / "FloatingIP", {"ip": "192.0.2.10"}, setup, before=up)
     assert code == 0
     assert not modules & HEAVY
     assert {name for name in modules if name.startswith("kvmha")} <= OF_AN_ADDRESS

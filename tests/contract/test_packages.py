@@ -198,7 +198,7 @@ def test_the_manuals_command_finds_all_that_the_rpms_of_a_system_require(checkou
     output = run("sh", "-c", f"{manager} {options} {arguments}", cwd=tmp_path)
     assert "kvmha-agents" in output
     (agents,) = tmp_path.glob("kvmha-agents-*.rpm")
-    assert f"/usr/lib/python{python}/site-packages/kvmha/host.py" in run("rpm", "-qpl", agents)
+    assert f"/usr/lib/python{python}/site-packages/kvmha/host/__init__.py" in run("rpm", "-qpl", agents)
     assert "/usr/lib/firewalld/services/kvmha.xml" in run("rpm", "-qpl", agents)
     first_line = run("sh", "-c", 'rpm2cpio "$0" | cpio -i --to-stdout "*/agents/DRBD" | sed -n 1p', agents)
     assert first_line == f"#!/usr/bin/python{'3' if manager == 'dnf' else python} -IS\n"

@@ -1027,7 +1027,7 @@ secret-for-new-host:
 
 secret-in-no-message:
   harm: an exit reason shows the secret of DRBD to all who read the status
-  file: host.py
+  file: host/__init__.py
   text: 'if _DRBD_SECRET in done.err:'
   instead: 'if False:'
   tests:

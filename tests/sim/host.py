@@ -7,7 +7,6 @@ import os
 import shlex
 
 from kvmha.host import (
-    ARGUMENTS_LIMIT_S,
     NOTE_LIMIT_S,
     UNREADABLE,
     CommandFailed,
@@ -16,6 +15,7 @@ from kvmha.host import (
     Completed,
     Host,
 )
+from kvmha.host.processes import ARGUMENTS_LIMIT_S
 from tests.sim.descriptors import OpenFile, PipeEnd, PipeReader, input_of
 from tests.sim.files import Device, File, Folder, Link, error, is_scratch
 from tests.sim.processes import Process, Thread

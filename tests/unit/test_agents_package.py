@@ -12,7 +12,7 @@ import pytest
 import agents_package
 from agents_package import CHECKOUT
 
-FOLDERS = {"resources", "ocf", "alert", "nodes", "storage", "firmware", "store", "tools", "policy", "trace"}
+FOLDERS = {"resources", "ocf", "alert", "nodes", "storage", "firmware", "store", "tools", "policy", "trace", "host"}
 LIBRARIES = {"libvirt", "libvirt_qemu", "lxml"}
 
 OUTSIDE = {

@@ -36,7 +36,7 @@ FEATURES = {
 # The part of the store that needs no foreign program, so that tools and decisions can use it.
 STORE_CORE = ("kvmha.store.decoding", "kvmha.store.row", "kvmha.store.file_row", "kvmha.store.files")
 FLOORS = (
-    {"record", "dates", "interruption", "module_finder", "running_command", "system_calls", "system_log"},
+    {"record", "dates", "interruption", "module_finder", "running_command", "system_log"},
     {"remedy"},
     {"errors", "package_names"},
     {"host", "data_files"},
@@ -241,13 +241,13 @@ def wrong_library(seen: Import) -> Iterator[str]:
         yield seen.refused("a hot module imports it inside the action that needs it")
 
 
-# The last two are files that run alone, without the package: one in a node, the other at the far end of its line.
-MAY_START_PROCESSES = {"kvmha.host", "kvmha.lab.shell_service", "kvmha.lab.shell_client"}
+# Beside host, two files that run alone, without the package: one in a node, the other at the far end of its line.
+MAY_START_PROCESSES = {"kvmha.lab.shell_service", "kvmha.lab.shell_client"}
 
 
 def starts_processes(module: str, tree: ast.Module) -> Iterator[str]:
-    """Yield each place outside host.py that names a function which starts or signals a process."""
-    if module in MAY_START_PROCESSES:
+    """Yield each place outside host/ that names a function which starts or signals a process."""
+    if room(module) == "host" or module in MAY_START_PROCESSES:
         return
     doors = ("os", "posix", "signal", "_signal")
     for node in ast.walk(tree):
@@ -297,7 +297,7 @@ def test_features_use_the_verbs_that_are_listed_and_not_each_other_in_turn(check
 def test_the_folders_are_few_and_each_says_what_belongs_there(checkout: Path) -> None:
     trees = modules(checkout / "kvmha")
     folders = {f"kvmha.{path.parent.name}" for path in checkout.glob("kvmha/*/__init__.py")}
-    assert len(folders) <= 15
+    assert len(folders) <= 16
     for band in BANDS:
         folders |= {f"kvmha.{band}.{path.parent.name}" for path in checkout.glob(f"kvmha/{band}/*/__init__.py")}
     assert [name for name in sorted(folders) if len((ast.get_docstring(trees[name]) or "").splitlines()) < 3] == []
