@@ -1,0 +1,162 @@
+"""The table of files: each release's samples are read, and nothing keeps a file of kvmha's beside it."""
+
+from __future__ import annotations
+
+import ast
+import functools
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+import kvmha
+from kvmha.actions.command_frame import tasks
+from kvmha.actions.status import recovery_limits
+from kvmha.alert import boot_loop, held_back, power_on
+from kvmha.cluster.downtime import drill_store
+from kvmha.cluster.state import site_state, start_times
+from kvmha.features.drill.faults import daemons, node_fault
+from kvmha.features.reconcile import departures
+from kvmha.nodes import lock
+from kvmha.ocf import state_file
+from kvmha.resources.drbd import peer_data_store
+from kvmha.resources.virtual_domain import migration_checks, migration_history, node_memory, started_domains
+from kvmha.store import decision_journal, files
+from kvmha.store.row import TEXT
+from kvmha.tools.network import guest_ports
+from tests.fakes import FakeHost
+from tests.unit.store import samples
+
+CHECKOUT = Path(kvmha.__file__).parent.parent
+
+READERS = {
+    "DECISIONS": lambda host: list(decision_journal.read_entries(host)),
+    "DRILL_FAULT": node_fault.find_fault,
+    "DRILL_RECORDS": drill_store.read_outcomes,
+    "DRILL_RUNNER": lock.read_holder,
+    "FENCINGS": lambda host: boot_loop.read(host, "n2"),
+    "KILLED_AGENT": daemons.read_kill_time,
+    "LASTING_DRILL_FAULT": node_fault.find_fault,
+    "MEMORY_CLAIMS": lambda host: node_memory._read_claims(host, "db1"),
+    "MIGRATIONS": lambda host: migration_history.read(host, "web1"),
+    "MIGRATION_CHECKS": lambda host: migration_checks.read(host, "web1"),
+    "PACEMAKER_SENT_ALERTS": lambda host: held_back.read_counts(host, files.PACEMAKER_SENT_ALERTS),
+    "PEER_DATA": lambda host: [peer_data_store.read(host, name).peers for name in ("web1-vda", "web1-vdb")],
+    "PORT_VLANS": guest_ports._read_noted_vlans,
+    "POWER_ON_NOTES": lambda host: power_on._read_fencing_time(host, "n2"),
+    "PREDICTIONS": lambda host: files.PREDICTIONS.read(host, recovery_limits._decode_predictions),
+    "SENT_ALERTS": lambda host: held_back.read_counts(host, files.SENT_ALERTS),
+    "SITE_RECORDS": site_state.read_machine_state,
+    "SITE_WATCH": site_state.read_watch,
+    "STARTED_DOMAINS": lambda host: started_domains.read(host, "web1"),
+    "START_TIMES": lambda host: start_times._parse(files.START_TIMES.read_text(host), "n1"),
+    "STATE_FILES": lambda host: state_file.read(host, "start-times", "web1"),
+    "STAYING_GUESTS": lambda host: departures.is_due(host, "web1"),
+    "TASKS": lambda host: list(tasks.read_own(host)),
+}
+"""Who reads the rows for which the table's record does not say all."""
+
+OWN_PATH = re.compile(r"/(?:etc/kvmha|(?:run|var)/(?:[a-z]+/)?kvmha)[\w./-]*")
+
+REPEAT_PATHS = {
+    "__init__.py",
+    "ocf/state_file.py",
+    "resources/drbd/lasting_file.py",
+    "resources/drbd/peer_data_store.py",
+    "resources/virtual_domain/started_domains.py",
+    "tools/qemu/qemu_process.py",
+}
+"""Monitors load these, and not the store."""
+
+PARSE_JSON = {}
+"""Beside the store, the lab and ``tools/``, these parse JSON that is in no file of kvmha's."""
+
+
+def name_sample(sample):
+    return f"{sample[0]}{sample[1]}"
+
+
+def make_host():
+    host = FakeHost()
+    host.cmdline = lambda _pid: ("VirtualDomain", "start")
+    return host
+
+
+def is_part(stored, written):
+    """Tell whether JSON has all of some earlier JSON, in the same order."""
+    if isinstance(stored, dict) and isinstance(written, dict):
+        is_ordered = list(stored) == [key for key in written if key in stored]
+        return is_ordered and all(is_part(stored[key], written[key]) for key in stored)
+    if isinstance(stored, list) and isinstance(written, list):
+        return len(stored) == len(written) and all(map(is_part, stored, written))
+    return stored == written
+
+
+def test_each_row_with_a_form_of_its_own_has_a_sample():
+    sampled = {samples.find_row(path).place for _release, path, _text in samples.read_all()}
+    assert [name for name, row in samples.ROWS.items() if row.record and row.place not in sampled] == []
+
+
+def test_each_row_that_names_no_class_has_a_reader():
+    assert {name for name, row in samples.ROWS.items() if row.record in (TEXT, "dict", "list")} <= set(READERS)
+
+
+@pytest.mark.parametrize("sample", samples.read_all(), ids=name_sample)
+def test_what_a_release_has_stored_is_read_and_stored_again_as_it_was(sample):
+    _release, path, text = sample
+    row = samples.find_row(path)
+    (name,) = (name for name in samples.ROWS if samples.ROWS[name] is row)
+    if name in READERS:
+        host = make_host()
+        host.write(path, text)
+        assert READERS[name](host) != READERS[name](make_host())
+    again = samples.store_again(path, text)
+    if row.record != TEXT and row.migrate is None and json.loads(again) != json.loads(text):
+        # The record has gained fields.
+        assert is_part(json.loads(text), json.loads(again))
+    elif row.migrate is None:
+        assert again == text
+
+
+@functools.cache
+def read_modules():
+    package = CHECKOUT / "kvmha"
+    paths = {str(path.relative_to(package)): path for path in sorted(package.rglob("*.py"))}
+    return {name: path.read_text() for name, path in paths.items() if not name.startswith(("store/", "lab/"))}
+
+
+def list_strings(source):
+    """Return the strings of a module that are no docstrings."""
+    nodes = list(ast.walk(ast.parse(source)))
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    return [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
+
+
+def test_only_the_table_has_paths_and_the_modules_of_monitors():
+    """A path within a sentence or a shell script is no reader's, and the next test holds it to the table."""
+    sources = {name: source for name, source in read_modules().items() if OWN_PATH.search(source)}
+    assert {name for name in sources if any(map(OWN_PATH.match, list_strings(sources[name])))} == REPEAT_PATHS
+
+
+def test_each_path_that_is_repeated_is_the_tables():
+    others = (*CHECKOUT.glob("handlers/*"), *CHECKOUT.glob("packaging/systemd/*"))
+    texts = (*read_modules().values(), *(path.read_text() for path in others if path.is_file()))
+    paths = {path.rstrip("./") for text in texts for path in OWN_PATH.findall(text)}
+    rows = [row for row in samples.ROWS.values() if row.path != files.RUN]
+    unknown = {path for path in paths if not any(f"{path}/".startswith(f"{row.path}/") for row in rows)}
+    assert unknown == {files.ETC, files.LIB, files.RUN}
+
+
+def test_only_the_store_parses_the_json_of_a_file():
+    """The JSON of a foreign program's file is for ``tools/``, which has none of kvmha's paths."""
+    reads = re.compile(r"json\.loads\([\w.]*(?:host\.read|read_text)|host\.write\w*\(.*json\.dumps")
+    found = {name for name, source in read_modules().items() if reads.search(source)}
+    assert found == {"tools/qemu/uefi_variables.py", "cluster/state/node_query.py"}
+    users = [name for name, source in read_modules().items() if "kvmha.store.files" in source and "json.loads" in source]
+    assert users == []
+
+
+def test_only_the_store_packs_and_knows_of_newer_formats():
+    pattern = re.compile(r"zlib\.(?:de)?compress\(|written by a newer kvmha")
+    assert [name for name, source in read_modules().items() if pattern.search(source)] == []
