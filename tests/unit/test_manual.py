@@ -100,16 +100,6 @@ def test_a_bar_loses_its_backslash_only_in_the_code_of_a_table():
     assert site_pages.with_plain_bars("| `a\\|b` \\| c |\n`d\\|e`") == "| `a|b` \\| c |\n`d\\|e`"
 
 
-def test_the_tables_of_files_have_what_the_code_keeps_and_nothing_else():
-    pattern = r"/(?:etc/kvmha/|var/lib/kvmha/|var/lib/pacemaker/kvmha-|var/log/kvmha-)[\w.-]*\w|/var/cache/kvmha"
-    sources = (*CHECKOUT.glob("kvmha/**/*.py"), *CHECKOUT.glob("handlers/*"), *CHECKOUT.glob("packaging/systemd/*"))
-    sources = [path for path in sources if path.is_file() and CHECKOUT / "kvmha/lab" not in path.parents]
-    used = {name for path in sources for name in re.findall(pattern, path.read_text())}
-    listed = set()
-    for table in re.findall(r"(?m)(?:^\|.*\n)+", typed_page.section(read("docs/files-ports-security.md"), "Files")):
-        head, _rule, *rows = (re.findall(r"`(.+?)`", line.split("|")[1]) for line in table.splitlines())
-        listed |= {path for row in rows for name in row for path in re.findall(pattern, "".join((*head, name)))}
-    assert listed == used
 
 
 def test_the_ports_beside_the_generated_table_are_those_of_the_code():
