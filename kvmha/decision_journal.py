@@ -5,16 +5,15 @@ A decision that cannot be written holds all the same; the system's log then has 
 
 from __future__ import annotations
 
-import json
-
 import kvmha
 from kvmha import dates, system_log
-from kvmha.errors import UserError
+from kvmha.errors import UserError, cannot_read
 from kvmha.nodes import own_name
 from kvmha.policy import decisions
 from kvmha.policy.decision_migration import migrate_object
-from kvmha.policy.decisions import Decision, UnreadableDecision, encode_value
-from kvmha.remedy import about, advise
+from kvmha.policy.decisions import Decision, encode_value, parse_decision
+from kvmha.remedy import advise
+from kvmha.store.files import DECISIONS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,12 +21,6 @@ if TYPE_CHECKING:
     from typing import Any
 
     from kvmha.host import Host
-
-FOLDER = "/var/lib/kvmha/decisions"
-SUFFIX = ".json"
-
-MAX_ENTRIES = 2000
-"""How many decisions are kept; the oldest go first."""
 
 MAX_LARGE_ENTRIES = 100
 """How many are kept of those that are larger than LARGE: the inputs of a large cluster are a megabyte."""
@@ -78,7 +71,7 @@ def record(
         "overridden": overridden,
         **encoded,
     }
-    text = json.dumps(values)
+    text = DECISIONS.render(values)
     if len(text) > MAX_ENTRY_BYTES:
         message = f"decision not written, it has {len(text)} bytes: {kind} {subject}: {summary}"
         log_warning(message, event="decision", guests=guests)
@@ -86,9 +79,9 @@ def record(
     # One attempt: a decision does not wait for a full, slow or dead disk.
     try:
         name = _entry_id(host, at, text)
-        host.call_in_child(lambda: _store(host, name, json.dumps({"id": name, **values})), what=FOLDER)
+        host.call_in_child(lambda: _store(host, name, DECISIONS.render({"id": name, **values})), what=DECISIONS.path)
     except OSError as error:
-        message = f"decision not written to {FOLDER}: {error.strerror}: {kind} {subject}: {summary}"
+        message = f"decision not written to {DECISIONS.path}: {error.strerror}: {kind} {subject}: {summary}"
         log_warning(message, event="decision", guests=guests)
         return ""
     log_fields = {"EVENT": "decision", "DECISION": name, "GUEST": tuple(guests)}
@@ -97,8 +90,10 @@ def record(
 
 
 def _store(host: Host, name: str, text: str) -> None:
-    host.write(f"{FOLDER}/{name}{SUFFIX}", text, mode=0o600)
-    _prune(host, is_large=len(text) > LARGE)
+    DECISIONS.entry(name).write_text(host, text)
+    DECISIONS.prune(host)
+    if len(text) > LARGE:
+        _prune_large(host)
 
 
 def _node_name(host: Host) -> str:
@@ -123,27 +118,22 @@ def log_warning(message: str, *, event: str = "override", guests: Sequence[str] 
     system_log.write("kvmha", message, priority=system_log.WARNING, fields=fields)
 
 
-def _prune(host: Host, *, is_large: bool) -> None:
-    names = [name for name in host.list_names(FOLDER) if name.endswith(SUFFIX)]
-    for name in names[:-MAX_ENTRIES]:
-        host.remove(f"{FOLDER}/{name}")
-    if not is_large:
-        return
+def _prune_large(host: Host) -> None:
     entry_count = 0
     bytes_left = MAX_LARGE_BYTES
-    for name in reversed(names[-MAX_ENTRIES:]):
-        size = host.size(f"{FOLDER}/{name}")
+    for file in map(DECISIONS.entry, reversed(entry_ids(host))):
+        size = host.size(file.path)
         if size <= LARGE:
             continue
         entry_count = entry_count + 1
         bytes_left = bytes_left - size
         if entry_count > MAX_LARGE_ENTRIES or bytes_left < 0:
-            host.remove(f"{FOLDER}/{name}")
+            file.remove(host)
 
 
 def entry_ids(host: Host) -> list[str]:
     """Return the ids of all decisions, the oldest first."""
-    return [name[: -len(SUFFIX)] for name in host.list_names(FOLDER) if name.endswith(SUFFIX)]
+    return DECISIONS.list_entries(host)
 
 
 def read_entry(host: Host, name: str) -> Decision:
@@ -156,14 +146,17 @@ def read_entry(host: Host, name: str) -> Decision:
 
 
 def _read_file(host: Host, entry_id: str) -> Decision:
-    path = f"{FOLDER}/{entry_id}{SUFFIX}"
+    file = DECISIONS.entry(entry_id)
     try:
-        values = json.loads(host.read_bytes(path, MAX_LARGE_BYTES), object_hook=migrate_object)
-        if not isinstance(values, dict):
-            raise UnreadableDecision("not a decision")
-        return decisions.parse_decision(values)
-    except (ValueError, OSError, RecursionError) as error:
-        raise UserError(about(path, f"cannot be read: {error}")) from None
+        return file.parse(host.read_bytes(file.path, file.most_bytes), lambda values: parse_decision(_migrate(values)))
+    except OSError as error:
+        raise cannot_read(file.path, error) from None
+
+
+def _migrate(value: Any) -> Any:
+    if isinstance(value, dict):
+        return migrate_object({key: _migrate(inner) for key, inner in value.items()})
+    return [_migrate(inner) for inner in value] if isinstance(value, list) else value
 
 
 def read_entries(host: Host) -> Iterator[Decision]:

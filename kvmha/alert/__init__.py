@@ -11,12 +11,11 @@ from kvmha import system_log
 from kvmha.host import CommandError
 from kvmha.record import Record, plain
 from kvmha.remedy import Advice, printed_remedies
+from kvmha.store.files import ALERT_PROGRAMS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
-
-PROGRAMS_FOLDER = "/etc/kvmha/alert.d"
 
 PROGRAM_TIMEOUT_S = 15.0
 """Seconds for one program."""
@@ -125,15 +124,15 @@ def find_programs(host: Host) -> list[str]:
     and hyphens).
     """
     return [
-        f"{PROGRAMS_FOLDER}/{name}"
-        for name in sorted(host.list_names(PROGRAMS_FOLDER))
+        f"{ALERT_PROGRAMS.path}/{name}"
+        for name in sorted(ALERT_PROGRAMS.list_entries(host))
         if _is_plain(name) and _is_executable(host, name)
     ]
 
 
 def _is_executable(host: Host, name: str) -> bool:
     """Tell whether a file can be executed; a README cannot."""
-    return host.which(f"{PROGRAMS_FOLDER}/{name}") is not None
+    return host.which(f"{ALERT_PROGRAMS.path}/{name}") is not None
 
 
 def _is_plain(name: str) -> bool:

@@ -13,6 +13,7 @@ from kvmha.host import Host
 from kvmha.policy.units import HOUR_S
 from kvmha.record import Record
 from kvmha.remedy import about, advise
+from kvmha.store.files import DRILL_OBSERVER, FENCINGS
 from kvmha.tools.pacemaker.crm_mon import CLUSTER_CLIENTS
 from kvmha.tools.pacemaker.stonith_admin import DRBD_TAG
 
@@ -22,13 +23,8 @@ LIMIT = 3
 SAME_LOSS_S = 120.0
 """One loss may be reported for several requests. Within so many seconds, only a power-on parts two fencings."""
 
-FOLDER = "/run/crm/kvmha-fencings"
-"""A file for each node. Alert agents run as hacluster, whose folder is the one above."""
-
 DRILL_VARIABLE = "KVMHA_DRILL_OBSERVER"
 """In the environment of the process that observes a node for as long as a drill lasts."""
-
-DRILL_FILE = "/run/kvmha/drill-observer.pid"
 
 
 class Fencings(Record):
@@ -52,9 +48,9 @@ class Fencings(Record):
 def read(host: Host, node: str) -> Fencings:
     """Return what is known; nothing if that cannot be read."""
     try:
-        state, *times = host.read(f"{FOLDER}/{node}").split()
+        state, *times = FENCINGS.entry(node).read_text(host).split()
         return Fencings(times=tuple(map(float, times)), is_last=state == "fenced")
-    except (OSError, ValueError):
+    except ValueError:
         return Fencings()
 
 
@@ -72,19 +68,19 @@ def count_event(host: Host, node: str, description: str) -> Fencings:
     if after != before:
         words = ("fenced" if after.is_last else "switched", *(f"{at:.1f}" for at in after.times))
         with contextlib.suppress(OSError):
-            host.write(f"{FOLDER}/{node}", " ".join(words) + "\n")
+            FENCINGS.entry(node).write_text(host, " ".join(words) + "\n")
     return after
 
 
 def note_drill(host: Host) -> None:
     """Have no fencing counted on this node while this process, a drill's observer, lives."""
     with contextlib.suppress(OSError):
-        host.write(DRILL_FILE, str(os.getpid()))
+        DRILL_OBSERVER.write_text(host, str(os.getpid()))
 
 
 def _is_drill(host: Host) -> bool:
     try:
-        return "at-node" in host.cmdline(int(host.read(DRILL_FILE)))
+        return "at-node" in host.cmdline(int(DRILL_OBSERVER.read_text(host)))
     except (OSError, ValueError):
         return False
 

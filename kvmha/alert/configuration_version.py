@@ -22,6 +22,7 @@ import re
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.host import Host
+from kvmha.store.files import ERA_BEGUN, VERSION_RAISED
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -40,12 +41,6 @@ LONE_START = 1000
 
 JOINED = "/run/kvmha/joined"
 """Exists while this node is with others. It gets their configuration in place of its own only when that begins."""
-
-RAISED = "/run/kvmha/version-raised"
-"""Exists once this node has raised the version, until the watch sees it with another node."""
-
-ACCEPTED = "/run/kvmha/era-begun"
-"""The same for an accepted loss, which begins one era for all disks."""
 
 
 def is_alone(status: ClusterStatus) -> bool:
@@ -71,27 +66,27 @@ def raise_version(host: Host, *, accepts_loss: bool = False) -> None:
     version = _query_version(host)
     if accepts_loss and version // ERA < LAST_ERA:
         step = ERA - version % ERA
-    elif accepts_loss or not (host.exists(JOINED) or host.exists(RAISED)):
+    elif accepts_loss or not (host.exists(JOINED) or VERSION_RAISED.exists(host)):
         step = LONE_START
     else:
         step = 1
     _write_version(host, version + step)
     with contextlib.suppress(OSError):
-        host.write(RAISED, "")
+        VERSION_RAISED.write_text(host)
         if accepts_loss:
-            host.write(ACCEPTED, "")
+            ERA_BEGUN.write_text(host)
 
 
 def raise_once(host: Host, *, accepts_loss: bool = False) -> None:
     """Raise the version of a node that is alone, unless it has done so. Raises CommandError."""
-    if not host.exists(ACCEPTED if accepts_loss else RAISED):
+    if not host.exists(ERA_BEGUN.path if accepts_loss else VERSION_RAISED.path):
         raise_version(host, accepts_loss=accepts_loss)
 
 
 def forget_raise(host: Host) -> None:
     """Note that this node is with another. Raises OSError."""
-    host.remove(ACCEPTED)
-    host.remove(RAISED)
+    ERA_BEGUN.remove(host)
+    VERSION_RAISED.remove(host)
 
 
 def give_way(other: Host, version: int) -> bool:
@@ -99,7 +94,7 @@ def give_way(other: Host, version: int) -> bool:
 
     Raises CommandError.
     """
-    if other.run("test", "-e", RAISED, timeout=ASK_TIMEOUT_S, ok=(0, 1)).rc:
+    if other.run("test", "-e", VERSION_RAISED.path, timeout=ASK_TIMEOUT_S, ok=(0, 1)).rc:
         return False
     status = crm_mon.query(other, timeout=ASK_TIMEOUT_S)
     if status is None or not status.has_majority or not is_alone(status) or _query_version(other) > version:

@@ -17,11 +17,12 @@ from kvmha.cli.times import parse_period
 from kvmha.cluster.description import backup_settings, site_yaml
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy.backup_plan import PASSWORD_FILE, BackupSettings
+from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import is_past
 from kvmha.policy.formats import format_age, format_bytes
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
+from kvmha.store.files import BACKUP_KEY, SITE_YAML
 from kvmha.tools.restic import Restic
 
 
@@ -30,8 +31,8 @@ def read_settings(args: argparse.Namespace, host: Host, settings: BackupSettings
     given = {name: getattr(args, name) for name in ("repository", "password_file", "environment_file")}
     given = {name: value for name, value in given.items() if value}
     if settings is None and args.repository:
-        settings = BackupSettings(repository=args.repository, password_file=PASSWORD_FILE)
-    if settings is None and host.exists(site_yaml.PATH):
+        settings = BackupSettings(repository=args.repository, password_file=BACKUP_KEY.path)
+    if settings is None and SITE_YAML.exists(host):
         settings = backup_settings.from_section(site_yaml.read(host).backup)
     try:
         return (settings or cluster_records.read_known(host).settings).replace(**given)

@@ -9,13 +9,14 @@ from kvmha import dates
 from kvmha.actions.backup_store import cluster_records
 from kvmha.cli.backup_choice import confirm_loss, print_json_list, read_settings
 from kvmha.cli.output import print_progress, start_report
-from kvmha.cluster.description import backup_settings, cluster_yaml, site_yaml
+from kvmha.cluster.description import backup_settings, cluster_yaml
 from kvmha.errors import UserError
 from kvmha.features.backup import maintenance
 from kvmha.features.backup.manual_removal import remove_backups
 from kvmha.host import Host
 from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about
+from kvmha.store.files import SITE_YAML
 
 DAMAGED = 1
 
@@ -60,7 +61,7 @@ def remove(args: argparse.Namespace, host: Host) -> int:
         confirm_loss(args, f"This removes {count} of the {total} backups of {args.guest}.")
 
     settings = read_settings(args, host)
-    has_cluster = not args.repository and not host.exists(site_yaml.PATH)
+    has_cluster = not args.repository and not SITE_YAML.exists(host)
     old = remove_backups(
         host, settings, args.guest, args.ids, confirm, has_cluster=has_cluster, is_dry_run=args.dry_run
     )

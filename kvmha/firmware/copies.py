@@ -8,13 +8,13 @@ import re
 import tarfile
 import zlib
 
+from kvmha.store.files import FIRMWARE_COPIES
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from kvmha.host import Host
-
-FOLDER = "/var/lib/kvmha/firmware"
 
 KEPT = 10
 """Generations that a node keeps; a boot of the guest makes one or two."""
@@ -57,7 +57,7 @@ class LocalCopies:
 
     def __init__(self, host: Host, uuid: str) -> None:
         self._host = host
-        self.folder = f"{FOLDER}/{uuid}"
+        self.folder = f"{FIRMWARE_COPIES.path}/{uuid}"
 
     def path(self, generation: int) -> str:
         """Return the file of a generation, which is the same on all nodes."""

@@ -13,6 +13,7 @@ from kvmha.policy import firmware_copies
 from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.remedy import advise, with_remedy
 from kvmha.storage.guest_user import find_guest_user
+from kvmha.store.files import FIRMWARE_LOCKS
 from kvmha.tools import libvirt
 from kvmha.tools.pacemaker import crm_attribute, crm_mon
 
@@ -28,8 +29,6 @@ if TYPE_CHECKING:
 
 CALL_LIMIT = 20.0
 """Seconds for one answer of the cluster, and for all that is asked of one other node."""
-
-LOCK_FOLDER = "/run/kvmha/firmware"
 
 
 class FirmwareError(CommandError):
@@ -159,7 +158,7 @@ class GuestFirmware:
 
     @contextlib.contextmanager
     def _locked(self) -> Iterator[int]:
-        lock = self._host.lock(f"{LOCK_FOLDER}/{self._uuid}.lock", timeout=self._left() / 2)
+        lock = self._host.lock(f"{FIRMWARE_LOCKS.path}/{self._uuid}.lock", timeout=self._left() / 2)
         if lock is None:
             raise FirmwareError(self._resource, f"another process is copying its {self.what}")
         try:

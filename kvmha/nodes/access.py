@@ -12,6 +12,7 @@ import os
 
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
 from kvmha.nodes import own_name
+from kvmha.store.files import SSH_SOCKETS
 from kvmha.tools import ssh
 from kvmha.tools.corosync import detour
 
@@ -31,20 +32,16 @@ UNREACHED = ssh.UNREACHED
 """The exit code of a command whose node cannot be reached."""
 
 
-SOCKETS = "/run/kvmha/ssh"
-"""Of the shared connections; whoever can open one is root on that node."""
-
-
 def log_out(host: Host) -> None:
     """End the shared connections of this process; those of one that was killed end when they have been idle."""
     try:
-        names = host.list_names(SOCKETS)
+        names = host.list_names(SSH_SOCKETS.path)
     except PermissionError:
         return
     for name in names:
         if name.startswith(f"{os.getpid()}-"):
             with contextlib.suppress(CommandError):
-                host.run(*ssh.end_master_argv(f"{SOCKETS}/{name}"), timeout=ssh.CONNECT_LIMIT, ok=None)
+                host.run(*ssh.end_master_argv(f"{SSH_SOCKETS.path}/{name}"), timeout=ssh.CONNECT_LIMIT, ok=None)
 
 
 class NodeAccess:
@@ -73,9 +70,9 @@ class NodeAccess:
         return self._share(node, self.argv(node, *words))
 
     def _share(self, node: str, argv: tuple[str, ...]) -> tuple[str, ...]:
-        if node == self.here or not self._is_shared or not self.host.make_private_folder(SOCKETS):
+        if node == self.here or not self._is_shared or not self.host.make_private_folder(SSH_SOCKETS.path):
             return argv
-        return ssh.with_master(argv, f"{SOCKETS}/{os.getpid()}-")
+        return ssh.with_master(argv, f"{SSH_SOCKETS.path}/{os.getpid()}-")
 
     def run(self, node: str, *words: str, timeout: float, ok: tuple[int, ...] | None = (0,), **more: Any) -> Completed:
         """Run a command on a node; ``more`` is for ``Host.run``. Raises CommandError."""

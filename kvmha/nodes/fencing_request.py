@@ -14,6 +14,7 @@ import posix
 
 from kvmha import system_log
 from kvmha.host import CommandError, CommandFailed, Host
+from kvmha.store.files import FENCING_REQUEST_LOCK, FENCING_WATCH_LOCK
 from kvmha.tools.pacemaker import lost_nodes
 
 TYPE_CHECKING = False
@@ -24,9 +25,6 @@ if TYPE_CHECKING:
     from kvmha.tools.pacemaker.planned_fencings import PlannedFencing
 
 PROGRAM = "/usr/lib/kvmha/request-fencing"
-
-WATCH_LOCK = "/run/kvmha/fencing-watch.lock"
-REQUEST_LOCK = "/run/kvmha/fencing-request.lock"
 
 INTERVAL_S = 1.0
 """Between two looks for a lost node. In a split it counts against the head start of this side."""
@@ -43,7 +41,7 @@ FENCING_S = 900.0
 def watch(host: Host) -> NoReturn:
     """Look for lost nodes until this process ends; of all long actions on a node, one does."""
     while True:
-        with _turn(host, WATCH_LOCK) as is_ours:
+        with _turn(host, FENCING_WATCH_LOCK.path) as is_ours:
             while is_ours:
                 with contextlib.suppress(CommandError, OSError):
                     if not _is_requesting(host) and lost_nodes.has_any(host, timeout=ANSWER_S):
@@ -63,14 +61,14 @@ def start(host: Host) -> None:
 
 
 def _is_requesting(host: Host) -> bool:
-    with _turn(host, REQUEST_LOCK) as is_free:
+    with _turn(host, FENCING_REQUEST_LOCK.path) as is_free:
         return not is_free
 
 
 def main() -> NoReturn:
     """Run as that process."""
     host = Host()
-    with _turn(host, REQUEST_LOCK, timeout=0.1) as is_ours:
+    with _turn(host, FENCING_REQUEST_LOCK.path, timeout=0.1) as is_ours:
         try:
             if is_ours:
                 request(host)

@@ -16,16 +16,10 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about
-
-LOCK_FILE = "/run/kvmha/drill.lock"
-
-PID_FILE = "/run/kvmha/drill.pid"
-"""The process that holds the lock for a drill or an update, from its first query of the cluster to its report."""
+from kvmha.store.files import CLUSTER_LOCKS, DRILL_LOCK, DRILL_RUNNER
 
 WAIT_S = 0.2
 """A node that is asked whether its lock is held takes the lock for a moment."""
-
-FOLDER = "/run/kvmha/locks"
 
 HELD = 75
 """The exit code that flock is told to have for a lock that is held."""
@@ -49,7 +43,7 @@ def hold(host: Host, refusal: str, *, is_dry_run: bool = False) -> Iterator[None
 
     A dry run is refused alike, and holds nothing.
     """
-    held = host.lock(LOCK_FILE, timeout=WAIT_S)
+    held = host.lock(DRILL_LOCK.path, timeout=WAIT_S)
     if held is None:
         raise UserError(refusal)
     if is_dry_run:
@@ -57,17 +51,17 @@ def hold(host: Host, refusal: str, *, is_dry_run: bool = False) -> Iterator[None
         yield
         return
     try:
-        host.write(PID_FILE, str(os.getpid()))
+        DRILL_RUNNER.write_text(host, str(os.getpid()))
         yield
     finally:
-        host.remove(PID_FILE)
+        DRILL_RUNNER.remove(host)
         host.unlock(held)
 
 
 @contextlib.contextmanager
 def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal: str) -> Iterator[None]:
     """Hold the lock of that name, if none of these nodes holds it. Raises UserError, also if one cannot be asked."""
-    path = f"{FOLDER}/{name}"
+    path = f"{CLUSTER_LOCKS.path}/{name}"
     held = access.host.lock(path, timeout=WAIT_S)
     if held is None:
         raise HeldError(refusal + f", on {access.here}", "wait for its end")
@@ -124,7 +118,7 @@ def hold_when_free(
 @contextlib.contextmanager
 def try_to_hold(host: Host, path: str = "", *, timeout: float = 0.0) -> Iterator[bool]:
     """Hold this node's lock, or that of a file, without naming a holder; the value tells whether it was free."""
-    held = host.lock(path or LOCK_FILE, timeout=timeout)
+    held = host.lock(path or DRILL_LOCK.path, timeout=timeout)
     try:
         yield held is not None
     finally:
@@ -140,8 +134,8 @@ def is_held(host: Host) -> bool:
 def read_holder(host: Host) -> int:
     """Return the id of the process that has named itself as the holder; 0 for none."""
     try:
-        return int(host.read(PID_FILE))
-    except (OSError, ValueError):
+        return int(DRILL_RUNNER.read_text(host))
+    except ValueError:
         return 0
 
 

@@ -17,9 +17,6 @@ from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 
-PASSWORD_FILE = "/etc/kvmha/backup.key"
-"""Where nodes have the password of the repositories, unless the description names another file."""
-
 NEVER = "never"
 """In the place of a guest's interval: it is not backed up."""
 

@@ -18,7 +18,7 @@ from xml.etree import ElementTree
 
 from kvmha.host import CommandError
 from kvmha.record import Record, plain
-from kvmha.store.decoding import from_plain
+from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools.pacemaker import attrd_updater, guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 
@@ -28,11 +28,6 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
 
-FOLDER = "/var/lib/kvmha/definitions"
-NAME = "copy.json"
-PATH = f"{FOLDER}/{NAME}"
-
-FORMAT = 1
 
 ATTRIBUTE = "kvmha-definitions-1"
 """A private attribute with the seal of a node's copy. A node that has one has been a member since it wrote that."""
@@ -59,8 +54,6 @@ RECORD_BLOCKS = (
 
 SAVED_FOLDER = "/var/lib/pacemaker/cib"
 SAVED_FILE = re.compile(r"cib\.xml|cib-[0-9]+\.raw")
-
-MAX_BYTES = 32 << 20
 
 SAVE_S = 2.0
 """For Pacemaker to save a change."""
@@ -109,7 +102,7 @@ class NodeCopy(Record):
 
 def query(host: Host, node: str, cib: str = "") -> NodeCopy:
     """Return this node's copy as of the live CIB, which the caller may have read already. Raises CommandError."""
-    copy = _read(host)
+    copy = DEFINITION_COPY.read(host, NodeCopy) or NodeCopy()
     if not copy.guests:
         return copy
     try:
@@ -124,29 +117,20 @@ def renew(host: Host, node: str, cib: str) -> bool:
     if " dc-uuid=" not in cib:
         # Until this node has joined, that is the configuration from its own disk.
         return False
-    before = _read(host)
+    before = DEFINITION_COPY.read(host, NodeCopy) or NodeCopy()
     try:
         live = parse_configuration(cib)
         if not before.guests and not live.needed:
             return True
         copy = _catch_up(host, node, before, live)
         if copy != before:
-            host.write(PATH, json.dumps({"format": FORMAT, **plain(copy)}), mode=0o600)
+            DEFINITION_COPY.write(host, copy)
     except (DefinitionsError, OSError):
         # The status reports both, and the old file still says what was true at its version.
         return True
     is_current = all(copy.guests[name].is_current for name in live.missing if name in copy.guests)
     attrd_updater.write(host, ATTRIBUTE, _make_seal(copy, live) if is_current else "doubtful", timeout=TIMEOUT_S)
     return is_current
-
-
-def parse_copy(text: bytes) -> NodeCopy:
-    """Return what a node's file has; nothing if it is damaged, or of another format."""
-    try:
-        values = json.loads(text)
-        return from_plain(NodeCopy, values) if values["format"] == FORMAT else NodeCopy()
-    except (ValueError, KeyError, TypeError):
-        return NodeCopy()
 
 
 def parse_configuration(text: str | bytes) -> Configuration:
@@ -173,13 +157,6 @@ def parse_configuration(text: str | bytes) -> Configuration:
 
 def _read_pairs(element: ElementTree.Element, path: str) -> dict[str, str]:
     return {pair.get("name", ""): pair.get("value", "") for pair in element.iterfind(path)}
-
-
-def _read(host: Host) -> NodeCopy:
-    try:
-        return parse_copy(host.read_bytes(PATH, MAX_BYTES))
-    except (OSError, ValueError):
-        return NodeCopy()
 
 
 def _catch_up(host: Host, node: str, copy: NodeCopy, live: Configuration) -> NodeCopy:
@@ -243,7 +220,7 @@ def _wait_for_saved(host: Host, copy: NodeCopy, live: Configuration) -> dict[tup
         for _ in host.poll(SAVE_S, 0.5):
             with contextlib.suppress(OSError, ValueError):
                 names = filter(SAVED_FILE.fullmatch, host.list_names(SAVED_FOLDER))
-                texts = (host.read_bytes(f"{SAVED_FOLDER}/{name}", MAX_BYTES) for name in names)
+                texts = (host.read_bytes(f"{SAVED_FOLDER}/{name}", DEFINITION_COPY.most_bytes) for name in names)
                 saved = {version: text for text in texts if (version := _parse_version(text))}
             if _reaches(saved, live):
                 break

@@ -11,12 +11,12 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import json
 import os
 import zlib
 
 from kvmha.host import CommandError
-from kvmha.record import Record, plain
+from kvmha.record import Record
+from kvmha.store.files import LEFT_DISKS, LEFT_DISKS_LOCK
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import attrd_updater
@@ -28,14 +28,9 @@ if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
-PATH = "/var/lib/kvmha/left-disks.json"
-LOCK = "/run/kvmha/left-disks.lock"
-
 WRITE_LIMIT_S = 60.0
 
 ATTRIBUTE = "kvmha-left-disks"
-
-FORMAT = 1
 
 MOST_MARKS = 300
 
@@ -61,6 +56,12 @@ class LeftDisk(Record):
         return f"{name}: its definition is an old one: the guest has left {self.source} for {self.successor}"
 
 
+class LeftDisks(Record):
+    """The marks in one file."""
+
+    marks: tuple[LeftDisk, ...]
+
+
 def compare(before: StoredDefinition, after: StoredDefinition) -> list[LeftDisk]:
     """Return the marks for a change of a guest's definition."""
     uuid = _read_uuid(after.xml)
@@ -79,7 +80,7 @@ def compare(before: StoredDefinition, after: StoredDefinition) -> list[LeftDisk]
 def find(host: Host, xml: str) -> list[LeftDisk]:
     """Return the marks that a guest has left on the disks of this definition."""
     sources = _read_sources(xml).values()
-    marks = _read_file(host, PATH)
+    marks = _read_file(host, LEFT_DISKS.path)
     for path in filter(None, map(_find_place_beside, sources)):
         _use_storage(host, path, lambda place: marks.extend(_read_file(host, place)))
     # The return of the node that has the mark makes a replica current within seconds, before the watch has run.
@@ -117,7 +118,7 @@ def keep(host: Host, new: Sequence[LeftDisk] = (), *, wait_s: float = WRITE_LIMI
     """Keep new marks and those of the other nodes on this node, publish them, and return all."""
     own = None
     with contextlib.suppress(CommandError):
-        own = host.call_with_timeout(lambda: _read_file(host, PATH), what=PATH, timeout=wait_s)
+        own = host.call_with_timeout(lambda: _read_file(host, LEFT_DISKS.path), what=LEFT_DISKS.path, timeout=wait_s)
     marks = _merge((*(own or ()), *_query_nodes(host), *new))
     if own is not None and marks != own:
         with contextlib.suppress(OSError):
@@ -130,18 +131,20 @@ def _write_file(host: Host, marks: list[LeftDisk], wait_s: float) -> None:
     """Write this node's marks, but not past an earlier write that a slow disk still has. Raises OSError."""
     lock = None
     with contextlib.suppress(OSError):
-        lock = host.lock(LOCK, timeout=wait_s)
+        lock = host.lock(LEFT_DISKS_LOCK.path, timeout=wait_s)
         if lock is None:
             return
     try:
-        host.call_in_child(lambda: host.write(PATH, _format(marks)), what=PATH, timeout=wait_s, lock=lock)
+        host.call_in_child(
+            lambda: host.write(LEFT_DISKS.path, _format(marks)), what=LEFT_DISKS.path, timeout=wait_s, lock=lock
+        )
     finally:
         host.unlock(lock)
 
 
 def publish(host: Host) -> None:
     """Tell the other nodes this node's marks."""
-    _write_attribute(host, _read_file(host, PATH))
+    _write_attribute(host, _read_file(host, LEFT_DISKS.path))
 
 
 def write_beside(host: Host, mark: LeftDisk) -> None:
@@ -206,17 +209,12 @@ def _merge(marks: Iterable[LeftDisk]) -> list[LeftDisk]:
 
 
 def _format(marks: Sequence[LeftDisk]) -> str:
-    return json.dumps({"format": FORMAT, "marks": [plain(mark) for mark in marks]})
+    return LEFT_DISKS.render(LeftDisks(marks=tuple(marks)))
 
 
 def _parse(text: str) -> list[LeftDisk]:
-    from kvmha.store.decoding import from_plain
-
-    try:
-        stored = json.loads(text)
-        return [from_plain(LeftDisk, each) for each in stored["marks"]] if stored["format"] == FORMAT else []
-    except (ValueError, KeyError, TypeError):
-        return []
+    stored = LEFT_DISKS.load(text, LeftDisks)
+    return list(stored.marks) if stored else []
 
 
 def _read_uuid(xml: str) -> str:

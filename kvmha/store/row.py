@@ -71,6 +71,8 @@ class Row(Record):
 
         try:
             values = json.loads(unpack(text) if self.zlib_level else text)
+            if decode is dict and not isinstance(values, dict):
+                raise ValueError("not a JSON object")
             if self.migrate is not None:
                 values = self.migrate(values)
             if self.format and (number := values.pop(self.format_key)) != self.format:

@@ -13,12 +13,11 @@ The file has one setting to a line::
 from __future__ import annotations
 
 from kvmha.record import Record
+from kvmha.store.files import ALERT_CONF
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
-
-CONFIGURATION = "/etc/kvmha/alert.conf"
 
 DEFAULT_REPEAT_S = 600.0
 DEFAULT_MOST = 20
@@ -50,7 +49,7 @@ def parse_channels(text: str) -> Channels:
         setting = parts[0]
         value = parts[-1].strip() if len(parts) > 1 else ""
         if "\ufffd" in value:
-            problem = f"{CONFIGURATION}:{number}: not UTF-8 (save the file as UTF-8)"
+            problem = f"{ALERT_CONF.path}:{number}: not UTF-8 (save the file as UTF-8)"
             channels = channels.replace(mistakes=(*channels.mistakes, problem))
         elif setting == "mail" and is_address(value):
             channels = channels.replace(mail=(*channels.mail, value))
@@ -64,7 +63,7 @@ def parse_channels(text: str) -> Channels:
             expected = "mail ADDRESS, webhook URL, repeat SECONDS or most NUMBER; one to a line, without quotes"
             # The rest of a line that is meant for a webhook may be its key.
             shown = " ".join(parts).strip()[:80] if setting.lower().startswith(("mail", "repeat", "most")) else ""
-            problem = f"{CONFIGURATION}:{number}: not valid{shown and f': {shown}'} (expected: {expected})"
+            problem = f"{ALERT_CONF.path}:{number}: not valid{shown and f': {shown}'} (expected: {expected})"
             channels = channels.replace(mistakes=(*channels.mistakes, problem))
     return channels
 
@@ -103,18 +102,18 @@ def is_url(text: str) -> bool:
 def read_channels(host: Host) -> Channels:
     """Return the channels that this machine's configuration has."""
     try:
-        return parse_channels(host.read_user_text(CONFIGURATION))
+        return parse_channels(host.read_user_text(ALERT_CONF.path))
     except FileNotFoundError:
         return Channels()
     except OSError as error:
         # Pacemaker's alert agent is hacluster, and the file often root's alone.
-        return Channels(mistakes=(f"{CONFIGURATION}: cannot read: {error.strerror}",))
+        return Channels(mistakes=(f"{ALERT_CONF.path}: cannot read: {error.strerror}",))
 
 
 def find_mistakes(host: Host) -> tuple[str, ...]:
     """Return what is wrong with this machine's configuration; nothing where it is only not for this user to read."""
     try:
-        return parse_channels(host.read_user_text(CONFIGURATION)).mistakes
+        return parse_channels(host.read_user_text(ALERT_CONF.path)).mistakes
     except (FileNotFoundError, PermissionError):
         return ()
     except OSError:

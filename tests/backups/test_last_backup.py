@@ -16,9 +16,10 @@ from kvmha.actions.backup_store import cluster_records, store
 from kvmha.actions.backup_store.stored_guest import read_stored_guest
 from kvmha.cluster.description import stored_description
 from kvmha.errors import UserError
-from kvmha.features.backup import last_backup, machine_backup, node_work, run
+from kvmha.features.backup import last_backup, machine_backup, run
 from kvmha.features.backup.leaving_guest import LeavingGuest
 from kvmha.host import CommandError
+from kvmha.store.files import BACKUP_LOCK
 from kvmha.tools.pacemaker.cib import kept_stopped
 from tests import private_libvirt
 from tests.backup_workplace import Workplace
@@ -349,7 +350,7 @@ def test_what_is_against_it_changes_nothing(home):
 @pytest.mark.slow
 def test_it_waits_for_another_backup_of_the_node(home):
     home.add("a.raw")
-    lock = home.node.lock(node_work.LOCK, timeout=0.0)
+    lock = home.node.lock(BACKUP_LOCK.path, timeout=0.0)
     states = []
     threading.Timer(5.0, lambda: (states.append(home.numbers().is_clean), home.node.unlock(lock))).start()
     home.require_same(home.leave())

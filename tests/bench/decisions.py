@@ -33,6 +33,7 @@ from kvmha.features.apply import apply_plan, described_definitions
 from kvmha.policy import placement
 from kvmha.policy.placement import admission
 from kvmha.record import Record, plain
+from kvmha.store.files import DECISIONS
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import difference, simulated_events
@@ -262,9 +263,9 @@ def measure_diff(host: Stopwatch, guests: int, folder: Path) -> float:
 
 def measure_journal(host: Stopwatch, guests: int, folder: str) -> float:
     """Return the seconds in which kvmha decisions --guest looks at all entries."""
-    with mock.patch.object(decision_journal, "FOLDER", folder):
+    with mock.patch.dict(vars(DECISIONS), place=folder):
         decision_journal.record(host, "admission", {}, None, subject="bench", summary="admitted", guests=["web1"])
-        (first,) = Path(folder).glob(f"*{decision_journal.SUFFIX}")
+        (first,) = Path(folder).glob(f"*{DECISIONS.suffix}")
         for number in range(1, 10 * guests):
             first.with_name(f"{number:06d}{first.name}").write_bytes(first.read_bytes())
         entries, seconds = timed(lambda: list(decision_journal.read_entries(host)))

@@ -23,11 +23,12 @@ from kvmha.lab import image, initramfs
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.store.files import MEMORY_CLAIMS
 from kvmha.tools.libvirt import Libvirt
 from kvmha.tools.network import dnsmasq, netns
-from kvmha.tools.qemu import qemu_memory
 from tests import backup_workplace, private_libvirt
 from tests.backup_workplace import Workplace, leftovers
+from tests.places import relocate
 
 pytestmark = [
     pytest.mark.system,
@@ -200,7 +201,7 @@ def test_nothing_is_left_of_a_proof_whose_process_was_killed(libvirt, place):
 
 def test_a_guest_ends_when_another_one_starts_on_its_node(libvirt, place, monkeypatch, tmp_path):
     back_up(place, b"")
-    monkeypatch.setattr(qemu_memory, "CLAIMS", str(tmp_path / "claims"))
+    relocate(monkeypatch, MEMORY_CLAIMS, str(tmp_path / "claims"))
     (tmp_path / "claims").mkdir()
     create = Libvirt.create
 

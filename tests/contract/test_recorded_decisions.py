@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.cli import main
 from kvmha.policy import decision_migration, decision_tags, decisions
+from kvmha.store.files import DECISIONS
 from tests.fakes import FakeHost
 
 RECORDED = Path(__file__).parent / "recorded"
@@ -28,7 +28,7 @@ def read_recorded(release, kind):
 def with_decision(text):
     """Return a node whose journal has that decision as "one"."""
     host = FakeHost()
-    host.write(f"{decision_journal.FOLDER}/one.json", text)
+    host.write(f"{DECISIONS.path}/one.json", text)
     return host
 
 

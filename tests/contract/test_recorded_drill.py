@@ -11,9 +11,8 @@ import pytest
 from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import DrillOrder
-from kvmha.cluster.state import preconditions
 from kvmha.features.drill import catalogue, evaluation
-from kvmha.nodes import lock
+from kvmha.store.files import DRILL_CONF, DRILL_RUNNER
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
@@ -90,7 +89,7 @@ def test_on_a_cluster_that_is_well_everything_is_open(capsys):
             id="backup",
         ),
         pytest.param(
-            lambda host: host.files.update({preconditions.CONFIGURATION_FILE: b"window 00:00-00:01\nbackup-age 5\n"}),
+            lambda host: host.files.update({DRILL_CONF.path: b"window 00:00-00:01\nbackup-age 5\n"}),
             ("--window", "00:00-00:01"), "window", "the window is 00:00-00:01", "wait for it", id="window",
         ),
         pytest.param(
@@ -139,7 +138,7 @@ def test_a_node_tells_whether_a_drill_is_run_from_it(capsys, state, message):
     host = Node()
     if state is not None:
         host.lock = lambda path, timeout: None
-        host.files[lock.PID_FILE] = b"4711"
+        host.files[DRILL_RUNNER.path] = b"4711"
     if state:
         drill_store.record_step(host, "20261124T030000-hang", state, DrillOrder(drill="hang", node="n2"), pid=4711)
     del host.commands[HELLO]

@@ -15,6 +15,7 @@ from kvmha.cluster.downtime.outage_history import NodeOutages
 from kvmha.features.drill import evaluation
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.recovery_objectives import MeasuredRecovery
+from kvmha.store.files import OUTAGES
 from kvmha.tools import ssh
 from kvmha.tools.systemd import cluster_log
 from tests.fakes import FakeHost
@@ -117,7 +118,7 @@ def test_it_is_kept_when_the_journal_has_forgotten_it_and_told_once():
 @pytest.mark.parametrize("kept", [b"{", b"[]", b'{"outages": [5], "until": 1}'])
 def test_what_was_kept_may_be_broken(kept):
     host = Node()
-    host.files[outage_history.STORE] = kept
+    host.files[OUTAGES.path] = kept
     assert len(outage_history.gather_local_outages(host, ["web2"], detection_s=1.5).measured) == 1
 
 

@@ -7,11 +7,11 @@ import json
 import pytest
 
 from kvmha import alert
-from kvmha.actions.status import recovery_limits
 from kvmha.cli.main import main
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import DrillOrder, Recovery
+from kvmha.store.files import PREDICTIONS
 from kvmha.tools.pacemaker import cib
 from tests.contract.test_recorded_status import machine, no_losses
 from tests.unit.cluster.downtime.test_drill_store import outcome
@@ -96,7 +96,7 @@ def test_a_dry_run_names_the_alert_and_neither_sends_nor_saves(host, capsys):
 )
 def test_saved_predictions_are_read_and_damaged_ones_count_as_none(saved, alerts, host, capsys):
     slower(host)
-    host.files[recovery_limits.PREDICTIONS_FILE] = saved.encode()
+    host.files[PREDICTIONS.path] = saved.encode()
     entry(host, capsys, "--alert")
     assert len(host.told) == alerts
 

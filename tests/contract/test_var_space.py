@@ -9,7 +9,9 @@ import shlex
 import pytest
 
 from kvmha.host import Host
+from kvmha.store.files import RESERVE
 from kvmha.tools.linux import var_space
+from tests.places import relocate
 
 pytestmark = pytest.mark.system
 
@@ -20,7 +22,7 @@ def var(tmp_path, monkeypatch, checkout, size):
         pytest.skip("only root can mount")
     drop_in = (checkout / "cluster-templates/shared/systemd/pacemaker.conf").read_text()
     (line,) = re.findall(r"ExecStartPre=-(.*fallocate.*)", drop_in)
-    monkeypatch.setattr(var_space, "RESERVE", var_space.RESERVE.replace("/var", str(tmp_path)))
+    relocate(monkeypatch, RESERVE, RESERVE.path.replace("/var", str(tmp_path)))
     host = Host()
     host.run("mount", "-t", "tmpfs", "-o", f"size={size}", "none", str(tmp_path), timeout=60)
     try:

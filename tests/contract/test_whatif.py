@@ -15,6 +15,8 @@ from kvmha.cluster.description import cluster_yaml, render
 from kvmha.cluster.state.cluster import gather_snapshot
 from kvmha.host import Host
 from kvmha.policy import start_files
+from kvmha.store.files import DECISIONS
+from tests.places import relocate
 
 pytestmark = pytest.mark.pacemaker_tools
 
@@ -388,7 +390,7 @@ def test_the_status_fits_into_80_columns(files, capsys, monkeypatch):
 def test_an_answer_is_written_down_with_what_the_scheduler_said_and_judged_again(
     files, ask, monkeypatch, tmp_path, capsys
 ):
-    monkeypatch.setattr(decision_journal, "FOLDER", str(tmp_path / "decisions"))
+    relocate(monkeypatch, DECISIONS, str(tmp_path / "decisions"))
     ask("kill n1 then kill n2")
     (entry,) = decision_journal.read_entries(HOST)
     assert (entry.kind, entry.subject) == ("whatif", "what if kill n1 then kill n2")

@@ -15,9 +15,11 @@ from kvmha.cluster.description import cluster_yaml
 from kvmha.features.adopt import adopt_plan
 from kvmha.features.apply import apply_plan, fence_trial
 from kvmha.host import Host
+from kvmha.store.files import CIB_DRAFTS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay, history_marks, kept_stopped, move_constraint, stay_constraint
 from tests.cluster_templates import TEMPLATES
+from tests.places import relocate
 
 pytestmark = pytest.mark.pacemaker_tools
 
@@ -64,7 +66,7 @@ def cluster(tmp_path, monkeypatch):
     missing = [name for name in ("cibadmin", "crm_diff", "crm_verify") if Host().which(name) is None]
     if missing:
         pytest.skip(f"not installed: {', '.join(missing)} (apt install pacemaker-cli-utils)")
-    monkeypatch.setattr(cib, "DRAFT_FOLDER", str(tmp_path))
+    relocate(monkeypatch, CIB_DRAFTS, str(tmp_path))
     path = tmp_path / "cib.xml"
     path.write_text(Host().run("cibadmin", "--empty", timeout=30).out)
     return NewCluster(path)

@@ -11,9 +11,9 @@ import re
 import shutil
 
 from kvmha.cluster.description import cluster_yaml, render
-from kvmha.features.apply.describe_cluster import FIREWALL
 from kvmha.host import CommandFailed
 from kvmha.lab.cluster_setup import describe_cluster
+from kvmha.store.files import FIREWALL_RULES
 from tests.conftest import CHECKOUT
 
 PROGRAMS = ("prometheus", "prometheus-alertmanager", "prometheus-node-exporter")
@@ -69,7 +69,7 @@ def exporters(cluster):
     """Run kvmha's exporter on each node, also after it has booted anew, and let Prometheus reach it."""
     text = describe_cluster(cluster.plan) + f"hosts: {{metrics_from: [{cluster.plan.watch_address}]}}\n"
     table = render.render(cluster_yaml.parse(text, "cluster.yaml"))["nftables/kvmha.nft"]
-    before = {node: cluster.run(node, "cat", FIREWALL).out for node in cluster.nodes}
+    before = {node: cluster.run(node, "cat", FIREWALL_RULES.path).out for node in cluster.nodes}
     for node in cluster.nodes:
         _load_firewall(cluster, node, table)
         cluster.run(node, "systemctl", "enable", "--quiet", "--now", "kvmha-exporter")
@@ -82,7 +82,7 @@ def exporters(cluster):
 
 
 def _load_firewall(cluster, node, table, ok=(0,)):
-    cluster.run(node, "sh", "-c", 'cat >"$0" && nft --file "$0"', FIREWALL, given=table, ok=ok)
+    cluster.run(node, "sh", "-c", 'cat >"$0" && nft --file "$0"', FIREWALL_RULES.path, given=table, ok=ok)
 
 
 @contextlib.contextmanager

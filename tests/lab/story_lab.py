@@ -7,11 +7,11 @@ import os
 import threading
 from typing import ClassVar
 
-from kvmha.alert import boot_loop
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.lab.lab import Lab, find_lab
 from kvmha.lab.plan import LINKS
+from kvmha.store.files import FENCINGS
 from kvmha.tools.pacemaker import crm_mon, crm_resource
 from tests.lab import node_views
 from tests.lab.story import NEW_GUEST, SITE_ORDER, Story
@@ -120,7 +120,7 @@ class StoryLab(Lab):
 
         def forget(node):
             with contextlib.suppress(CommandError, UserError, OSError):
-                self.observe(node, "rm", "-rf", boot_loop.FOLDER, timeout=30)
+                self.observe(node, "rm", "-rf", FENCINGS.path, timeout=30)
 
         for node in set(self.story.nodes) - {hit}:
             threading.Thread(target=forget, args=(node,), daemon=True).start()

@@ -8,7 +8,7 @@ import os
 import pytest
 
 from kvmha.features.migration.balance import PROPERTY
-from kvmha.nodes.lock import LOCK_FILE
+from kvmha.store.files import DRILL_LOCK
 from tests.lab.guest_migration import hear
 
 pytestmark = pytest.mark.covers("kvmha/actions/admission/", "kvmha/features/migration/", "kvmha/features/reconcile/")
@@ -98,8 +98,8 @@ def test_nothing_moves_in_maintenance_or_during_a_drill_and_no_guest_moves_cold(
         assert "not balanced: the cluster is in maintenance" in refusal(cluster)
     finally:
         cluster.run("n1", "crm_attribute", "--name", "maintenance-mode", "--delete")
-    cluster.run("n3", "mkdir", "-p", os.path.dirname(LOCK_FILE))
-    cluster.run("n3", "systemd-run", "--unit=holder", "flock", LOCK_FILE, "sleep", "120")
+    cluster.run("n3", "mkdir", "-p", os.path.dirname(DRILL_LOCK.path))
+    cluster.run("n3", "systemd-run", "--unit=holder", "flock", DRILL_LOCK.path, "sleep", "120")
     try:
         assert "not balanced: a drill is run from n3" in refusal(cluster)
     finally:

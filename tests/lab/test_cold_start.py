@@ -10,7 +10,6 @@ import sys
 
 import pytest
 
-from kvmha.cluster.state.cluster_source import DESCRIPTION
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
 from kvmha.lab import network
@@ -21,6 +20,7 @@ from kvmha.lab.process_watch import ProcessWatch
 from kvmha.policy.blackout import find_problems
 from kvmha.policy.cold_start import WAIT_S
 from kvmha.policy.guest_state import WAIT_META
+from kvmha.store.files import CLUSTER_YAML
 from kvmha.tools.pacemaker import crmadmin
 from tests.lab.conftest import Cluster
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab, note_time
@@ -75,11 +75,11 @@ def ordered(cluster):
         cluster.run("n1", "crm_resource", "-r", "web1", "--set-parameter", "monitor_scripts", "-v", PROBE)
         cluster.run("n1", *replace, operation.replace("<op ", f'<op description="{WAIT_META}" '))
         cluster.run("n1", "cibadmin", "--create", "--scope=constraints", "--xml-text", ORDER)
-        cluster.lab.write_file("n1", DESCRIPTION, text)
+        cluster.lab.write_file("n1", CLUSTER_YAML.path, text)
         yield
     finally:
         cluster.restore()
-        cluster.run("n1", "rm", "-f", DESCRIPTION)
+        cluster.run("n1", "rm", "-f", CLUSTER_YAML.path)
         cluster.run("n1", "cibadmin", "--delete", "--xml-text", ORDER)
         cluster.run("n1", *replace, operation)
         cluster.run("n1", "crm_resource", "-r", "web1", "--delete-parameter", "monitor_scripts")

@@ -9,12 +9,12 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha.cluster.downtime import drill_store, outage_history
+from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import GUEST, NODE
-from kvmha.cluster.state import preconditions
 from kvmha.features.drill import catalogue, drill_statistics, faults
 from kvmha.lab.guest import domain_xml
 from kvmha.record import plain
+from kvmha.store.files import DRILL_CONF, DRILL_FAULT, DRILL_RECORDS, OUTAGES
 from tests import browser
 from tests.lab.story_lab import note_time
 
@@ -151,7 +151,7 @@ def test_the_report_of_a_real_drill_is_read_in_a_browser(drill, build, tmp_path)
 def test_a_cut_link_heals_although_the_runner_was_killed(drill):
     gates = " ".join(GATES)
     said = drill.cluster.run(
-        RUNNER, "bash", "-c", KILLED.format(gates=gates, folder=drill_store.FOLDER), timeout=120, ok=None
+        RUNNER, "bash", "-c", KILLED.format(gates=gates, folder=DRILL_RECORDS.path), timeout=120, ok=None
     ).out
     rules = ("nft", "list", "table", "inet", faults.NFT_TABLE)
     assert drill.cluster.run(TARGET, *rules, ok=None).rc == 0, f"it was killed before it had done anything: {said}"
@@ -160,7 +160,7 @@ def test_a_cut_link_heals_although_the_runner_was_killed(drill):
 
     def is_over():
         """Nobody calls kvmha drill: the runner's node does it itself."""
-        told = drill.cluster.run(RUNNER, "sh", "-c", f"cat {drill_store.FOLDER}/*-link-cut.json").out
+        told = drill.cluster.run(RUNNER, "sh", "-c", f"cat {DRILL_RECORDS.path}/*-link-cut.json").out
         return f'"state": "{drill_store.UNDONE}"' in told
 
     drill.cluster.wait("the runner's node writes that down", is_over, limit=60)
@@ -169,7 +169,7 @@ def test_a_cut_link_heals_although_the_runner_was_killed(drill):
 
 
 def test_what_may_not_be_is_refused_with_the_reason_and_nothing_is_done(drill):
-    before = drill.cluster.run(RUNNER, "ls", drill_store.FOLDER, ok=None).out
+    before = drill.cluster.run(RUNNER, "ls", DRILL_RECORDS.path, ok=None).out
     assert "power-cut" in drill("list").out
     assert "fencing" not in gates(drill), "its plan finds what was proven"
     cases = [
@@ -193,7 +193,7 @@ def test_what_may_not_be_is_refused_with_the_reason_and_nothing_is_done(drill):
     for words, said in cases:
         done = drill(*words, *GATES, ok=(2,))
         assert said in done.err, words
-    assert drill.cluster.run(RUNNER, "ls", drill_store.FOLDER, ok=None).out == before
+    assert drill.cluster.run(RUNNER, "ls", DRILL_RECORDS.path, ok=None).out == before
     assert drill.cluster.is_well()
 
 
@@ -234,17 +234,17 @@ def test_a_backup_that_is_demanded_and_old_closes_a_gate(drill):
             RUNNER,
             "sh",
             "-c",
-            f"mkdir -p /etc/kvmha; echo backup-file /tmp/backup.stamp >{preconditions.CONFIGURATION_FILE}",
+            f"mkdir -p /etc/kvmha; echo backup-file /tmp/backup.stamp >{DRILL_CONF.path}",
         )
         assert "No such file" in gates(drill)["backup"]
         run(RUNNER, "touch", "--date=2 days ago", "/tmp/backup.stamp")
         assert "written 2 days ago" in gates(drill)["backup"]
         run(RUNNER, "touch", "/tmp/backup.stamp")
         assert "backup" not in gates(drill)
-        run(RUNNER, "sh", "-c", f"echo windows 1 >{preconditions.CONFIGURATION_FILE}")
+        run(RUNNER, "sh", "-c", f"echo windows 1 >{DRILL_CONF.path}")
         assert "invalid setting: windows 1" in drill("plan", "link-cut", "--node", TARGET, ok=(2,)).err
     finally:
-        run(RUNNER, "rm", "-f", preconditions.CONFIGURATION_FILE, "/tmp/backup.stamp")
+        run(RUNNER, "rm", "-f", DRILL_CONF.path, "/tmp/backup.stamp")
 
 
 @pytest.mark.slow
@@ -262,7 +262,7 @@ def forget_real_failures(cluster):
     """kvmha rto takes a stopped guest that an earlier test has started soon after a fencing for a recovered one."""
     for node in cluster.nodes:
         cluster.run(node, "journalctl", "--quiet", "--rotate", "--vacuum-time=1s")
-        cluster.run(node, "rm", "-f", outage_history.STORE)
+        cluster.run(node, "rm", "-f", OUTAGES.path)
 
 
 LIMITS = """\
@@ -399,8 +399,8 @@ wait
 @pytest.mark.slow
 @pytest.mark.parametrize(("state", "hold"), [(drill_store.STRUCK, 200), (drill_store.UNDONE, 2)])
 def test_a_drill_that_is_aborted_is_undone_and_says_so(drill, state, hold):
-    drill.cluster.run(RUNNER, "sh", "-c", f"rm -f {drill_store.FOLDER}/*-link-cut.*")
-    script = ABORTED.format(gates=" ".join(GATES), folder=drill_store.FOLDER, state=state, hold=hold)
+    drill.cluster.run(RUNNER, "sh", "-c", f"rm -f {DRILL_RECORDS.path}/*-link-cut.*")
+    script = ABORTED.format(gates=" ".join(GATES), folder=DRILL_RECORDS.path, state=state, hold=hold)
     said = drill.cluster.run(RUNNER, "bash", "-c", script, timeout=200, ok=None).out
     assert json.loads(said.splitlines()[0])["drill"].endswith("-link-cut"), "the other nodes hear of it"
     assert "ending the drill" in said
@@ -467,7 +467,7 @@ def test_a_second_copy_of_a_guest_ends_a_drill_at_once(drill):
     """It is started past the cluster while a link is cut, which is whole again long before its time."""
     cluster = drill.cluster
     guest = next(guest.name for guest in cluster.plan.guests if guest.prefers == RUNNER)
-    script = SECOND_COPY.format(state=faults.STATE, guest=guest)
+    script = SECOND_COPY.format(state=DRILL_FAULT.path, guest=guest)
     begun = int(float(cluster.run(RUNNER, "date", "+%s").out))
     cluster.run(TARGET, "sh", "-c", f"({script}) >/tmp/copy.log 2>&1 &")
     outcome = drill.run("link-cut", "--hold", "200")

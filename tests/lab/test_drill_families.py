@@ -9,8 +9,10 @@ import pytest
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import CLUSTER, LEFT
 from kvmha.features.drill import catalogue, faults
+from kvmha.store.files import DRILL_RECORDS
 from kvmha.tools.pacemaker.cib import move_constraint
 from tests.lab.test_drill import GATES, RUNNER, TARGET, drill, fencing_tried
+from tests.places import FAULT_STATES
 
 pytestmark = pytest.mark.covers("kvmha/features/drill/")
 
@@ -49,11 +51,11 @@ OTHERS_OF_STORAGE = ("drbd-cut", "split-brain", "device-full", "nfs-lost")
     "name", [pytest.param(name, marks=[pytest.mark.slow] * (name in OTHERS_OF_STORAGE)) for name in REFUSED]
 )
 def test_what_these_nodes_cannot_do_is_refused_and_nothing_is_done(drill, name):
-    before = drill.cluster.run(RUNNER, "ls", drill_store.FOLDER, ok=None).out
+    before = drill.cluster.run(RUNNER, "ls", DRILL_RECORDS.path, ok=None).out
     done = drill("run", name, *drill.target_words(name), *GATES, *MORE.get(name, ()), ok=(2,))
     assert f"target: {REFUSED[name]}" in done.err
-    assert drill.cluster.run(RUNNER, "ls", drill_store.FOLDER, ok=None).out == before
-    assert not drill.cluster.run(TARGET, "ls", *faults.STATES, ok=None).out
+    assert drill.cluster.run(RUNNER, "ls", DRILL_RECORDS.path, ok=None).out == before
+    assert not drill.cluster.run(TARGET, "ls", *FAULT_STATES, ok=None).out
 
 
 @pytest.mark.slow
@@ -87,7 +89,7 @@ def test_the_last_node_to_reconnect_after_a_partition_is_fenced_and_the_drill_sa
 def nothing_left(cluster):
     """Check that no node shows that there ever was a drill."""
     for node in cluster.nodes:
-        assert not cluster.run(node, "ls", *faults.STATES, ok=None).out
+        assert not cluster.run(node, "ls", *FAULT_STATES, ok=None).out
         assert faults.NFT_TABLE not in cluster.run(node, "nft", "list", "tables").out
         units = cluster.run(node, "systemctl", "list-units", "--all", "--plain", "--no-legend", "kvmha-drill-*").out
         assert not units.strip(), f"{node}: {units}"
@@ -206,13 +208,13 @@ DEATHS = [
 @pytest.mark.parametrize(("name", "state"), DEATHS)
 def test_the_runner_is_killed_and_nothing_is_left(drill, name, state):
     cluster = drill.cluster
-    cluster.run(RUNNER, "sh", "-c", f"rm -f {drill_store.FOLDER}/*-{name}.*")
+    cluster.run(RUNNER, "sh", "-c", f"rm -f {DRILL_RECORDS.path}/*-{name}.*")
     words = ["run", name, *drill.target_words(name), *GATES]
     if catalogue.find_drill(name).hold_s:
         words += ["--hold", "20"]
-    script = KILLED.format(words=" ".join(words[1:]), state=state, name=name, folder=drill_store.FOLDER)
+    script = KILLED.format(words=" ".join(words[1:]), state=state, name=name, folder=DRILL_RECORDS.path)
     said = cluster.run(RUNNER, "bash", "-c", script, timeout=200, ok=None).out
-    told = cluster.run(RUNNER, "sh", "-c", f"cat {drill_store.FOLDER}/*-{name}.json", ok=None).out
+    told = cluster.run(RUNNER, "sh", "-c", f"cat {DRILL_RECORDS.path}/*-{name}.json", ok=None).out
     assert '"state": "str' in told, f"it was killed too early or too late: {said} {told}"
 
     def is_told():

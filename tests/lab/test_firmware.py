@@ -6,8 +6,9 @@ import os
 
 import pytest
 
-from kvmha.firmware import copies, paths
+from kvmha.firmware import paths
 from kvmha.lab.guest import CONFIG_FOLDER, domain_xml
+from kvmha.store.files import FIRMWARE_COPIES
 from tests.lab.cluster_backups import backups_of
 from tests.lab.drbd import tpm
 from tests.lab.shared_folder import share
@@ -40,7 +41,7 @@ def define(cluster, tmp_path):
     yield start
     write(plain)
     for node in cluster.nodes:
-        cluster.run(node, "sh", "-c", f"umount {STORAGE}; rm -rf /srv/own {copies.FOLDER} {paths.TPM_FOLDER}/*")
+        cluster.run(node, "sh", "-c", f"umount {STORAGE}; rm -rf /srv/own {FIRMWARE_COPIES.path} {paths.TPM_FOLDER}/*")
         cluster.run(node, "sh", "-c", f"rm -f {paths.NVRAM_FOLDER}/*")
     cluster.run("n1", "cibadmin", "--delete", "--xml-text", "<cluster_property_set id='kvmha-firmware'/>")
     set_role(cluster, "Started")
@@ -96,7 +97,7 @@ def test_the_tpm_follows_through_stop_start_backup_and_restore(cluster, define):
     assert tpm.read_secret(cluster) == backed_up
     everything = cluster.run("n2", "sh", "-c", "cibadmin --query; journalctl --output=cat").out
     assert backed_up.hex() not in everything
-    assert cluster.run("n3", "find", copies.FOLDER, "-type", "f", "-not", "-perm", "600").out == ""
+    assert cluster.run("n3", "find", FIRMWARE_COPIES.path, "-type", "f", "-not", "-perm", "600").out == ""
 
 
 @pytest.mark.slow
@@ -113,7 +114,7 @@ def test_the_tpm_follows_a_guest_that_takes_its_disks_along(cluster, define):
 def test_a_node_that_can_get_no_copy_makes_no_tpm(cluster, define):
     define()
     set_role(cluster, "Stopped")
-    cluster.run("n3", "rm", "-r", copies.FOLDER)
+    cluster.run("n3", "rm", "-r", FIRMWARE_COPIES.path)
     done = cluster.agent(
         "n3", "VirtualDomain", "start", instance=GUEST, config=CONFIG, remoteuri="qemu+tls://%n:1/system"
     )

@@ -13,6 +13,7 @@ import pytest
 from kvmha.firmware import copies
 from kvmha.lab.guest import CPU_MODEL, ODD_KIB, ODD_MEMORY
 from kvmha.policy.processors import Cpu
+from kvmha.store.files import FIRMWARE_COPIES
 from kvmha.tools.domain.processor import set_cpu
 from kvmha.tools.domain.slot_numbers import NAMESPACE
 from tests import boot_disks, foreign_guests
@@ -106,7 +107,7 @@ def test_a_guest_of_proxmox_comes_with_all_that_it_knows(cluster, pool, old_host
     assert cluster.settled()["new1"] == ()
     assert_copied(cluster, pool, raw)
     assert before == {path: path.stat().st_mtime_ns for path in old_host.iterdir()}
-    (name,) = cluster.run("n3", "sh", "-c", f"ls {copies.FOLDER}/{UUID}/*.tar.gz").out.split()
+    (name,) = cluster.run("n3", "sh", "-c", f"ls {FIRMWARE_COPIES.path}/{UUID}/*.tar.gz").out.split()
     state = copies.unpack(Path(f"/proc/{cluster.lab.leader('n3')}/root{name}").read_bytes())
     assert state["nvram"] == variables
     assert state["tpm2-00.permall"] in (old_host / "vm-101-disk-3.raw").read_bytes()

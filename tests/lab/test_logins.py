@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.nodes.access import SOCKETS
+from kvmha.store.files import SSH_SOCKETS
 from kvmha.tools import ssh
 
 pytestmark = [
@@ -33,12 +33,12 @@ def run(cluster, code, ok=(0,)):
 
 
 def list_sockets(cluster):
-    return cluster.run("n1", "ls", SOCKETS).out.split()
+    return cluster.run("n1", "ls", SSH_SOCKETS.path).out.split()
 
 
 def test_commands_share_a_connection_that_only_root_reaches_and_that_ends_with_them(cluster):
     run(cluster, "assert len({find_connection() for _ in range(3)}) == 1\naccess.log_out(host)")
-    assert cluster.run("n1", "stat", "--format=%a %U", SOCKETS).out == "700 root\n"
+    assert cluster.run("n1", "stat", "--format=%a %U", SSH_SOCKETS.path).out == "700 root\n"
     cluster.wait("the master has ended", lambda: not list_sockets(cluster), limit=5)
 
 
@@ -57,8 +57,8 @@ def test_a_connection_that_is_broken_is_made_anew(cluster, signal):
 
 
 def test_without_a_private_folder_each_command_logs_in(cluster):
-    cluster.run("n1", "install", "--directory", "--mode=755", SOCKETS)
+    cluster.run("n1", "install", "--directory", "--mode=755", SSH_SOCKETS.path)
     try:
         run(cluster, "assert find_connection() != find_connection()")
     finally:
-        cluster.run("n1", "chmod", "700", SOCKETS)
+        cluster.run("n1", "chmod", "700", SSH_SOCKETS.path)

@@ -8,8 +8,9 @@ import re
 
 import pytest
 
-from kvmha.features.power.shutdown import MARK, UNIT
+from kvmha.features.power.shutdown import UNIT
 from kvmha.lab.cluster_setup import NODE_FOLDER
+from kvmha.store.files import SHUTDOWN_REQUEST
 from kvmha.tools.pacemaker.cib import shutdown_hold
 from tests.lab.cluster_backups import STORE
 from tests.lab.node_packages import unpack_packages
@@ -116,7 +117,9 @@ def wait_until_released(cluster):
     for node in cluster.nodes:
         cluster.lab.wait_booted(node)
     for node in cluster.nodes:
-        cluster.wait("the mark is gone", lambda node=node: cluster.run(node, "test", "-e", MARK, ok=None).rc)
+        cluster.wait(
+            "the mark is gone", lambda node=node: cluster.run(node, "test", "-e", SHUTDOWN_REQUEST.path, ok=None).rc
+        )
     assert not is_held(cluster)
 
 
@@ -211,7 +214,9 @@ def test_a_node_that_dies_meanwhile_is_fenced_and_stays_off(cluster):
     ignore_power_button(cluster, "web2", "n2")
     began_at = begin(cluster)
     cluster.run("n1", "kvmha", "cluster", "shutdown", "--confirm", cluster.plan.name)
-    cluster.wait("n3 takes part", lambda: is_held(cluster) and cluster.run("n3", "cat", MARK, ok=None).out)
+    cluster.wait(
+        "n3 takes part", lambda: is_held(cluster) and cluster.run("n3", "cat", SHUTDOWN_REQUEST.path, ok=None).out
+    )
     cluster.lab.power("n3", "off")
     wait_until_off(cluster, limit=300)
     off_at = cluster.host.wall_clock()
@@ -257,7 +262,7 @@ def test_nodes_boot_again_if_the_mains_return_and_nobody_switches_the_ups_off(cl
         began_at = begin(cluster)
         leaders = {node: cluster.lab.leader(node) for node in cluster.nodes}
         set_ups(cluster, "a", "OB", 100)
-        cluster.wait("it has begun", lambda: cluster.run("n1", "cat", MARK, ok=None).out)
+        cluster.wait("it has begun", lambda: cluster.run("n1", "cat", SHUTDOWN_REQUEST.path, ok=None).out)
         set_ups(cluster, "a", "OL", 900)
         cluster.wait(
             "all have booted", lambda: all(cluster.lab.leader(n) not in (None, 0, leaders[n]) for n in leaders)

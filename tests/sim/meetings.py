@@ -10,7 +10,7 @@ import json
 import re
 from collections import Counter
 
-from kvmha.actions.command_frame import claims
+from kvmha.store.files import OWN_CLAIMS
 from tests.sim import driver, invariants
 from tests.sim.driver import COMMAND, Point
 
@@ -124,6 +124,6 @@ def _is_refused(world, other, node, steps_of_others):
 
 def _has_claim(process):
     """Tell whether a process has claimed the guest, and so is not refused."""
-    file = process.node.files.find(claims.FILE)
+    file = process.node.files.find(OWN_CLAIMS.path)
     held = json.loads(file.content)["claims"] if file else ()
     return any(claim["pid"] == process.pid and GUEST in claim["guests"] for claim in held)

@@ -7,7 +7,8 @@ import re
 import shlex
 from unittest import mock
 
-from kvmha.actions.command_frame import frame, tasks
+from kvmha.actions.command_frame import frame
+from kvmha.store.files import TASK_LOCKS
 from tests.sim import driver
 
 
@@ -24,7 +25,7 @@ class Held:
 
     def unrefused(self, node, line):
         """Run a command that knows nothing of this one's claim, as pcs and virsh do."""
-        (task,) = self.command.node.files.names(tasks.LOCKS)
+        (task,) = self.command.node.files.names(TASK_LOCKS.path)
         done = self.world.run(node, "env", f"{frame.CALLER}={task}", "kvmha", *shlex.split(line))
         assert done.rc == 0, done.err
 

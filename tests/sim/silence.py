@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections import Counter
 
-from kvmha.actions.command_frame import tasks
+from kvmha.store.files import TASKS
 from tests.sim import invariants
 from tests.sim.tools import elections, real_pacemaker
 from tests.sim.tools.cib import without_version
@@ -25,7 +25,7 @@ PATIENCE_S = 300.0
 
 GROWING = ("/etc", "/run", "/tmp", "/var/lib", "/var/log", "/var/tmp", "/var/cache")
 
-LIMITS = {f"{tasks.FOLDER}/timers": tasks.MOST_TASKS}
+LIMITS = {f"{TASKS.path}/timers": TASKS.most_entries}
 """The folders that grow up to a number of files, as while a timer fails again and again."""
 
 

@@ -8,7 +8,8 @@ import signal
 
 import pytest
 
-from kvmha.actions.command_frame import claims, tasks
+from kvmha.actions.command_frame import claims
+from kvmha.store.files import OWN_CLAIMS, TASKS
 from tests.conftest import CHECKOUT
 from tests.sim import clusters, driver, faults, invariants
 from tests.sim.guests import STOP
@@ -54,7 +55,7 @@ def test_of_two_commands_that_claim_at_the_same_moment_one_goes_on(first):
     second = {"n1": "n2", "n2": "n1"}[first]
     with held(world, MIGRATE, "kvmha-claims --update", node=first) as migration:
         other = world.start(second, "kvmha", "migrate", "db1", "n1")
-        world.wait_until(lambda: world.nodes[second].files.find(claims.FILE), 1.0)
+        world.wait_until(lambda: world.nodes[second].files.find(OWN_CLAIMS.path), 1.0)
     assert (migration.done.rc, world.finish(other).rc) == (2, 0)
     assert invariants.find_places(world)["db1"] == "n1"
 
@@ -189,7 +190,7 @@ def test_an_interrupted_command_says_what_it_leaves(number, step, left):
     assert move.done.rc == 130
     assert move.done.err.startswith(f"kvmha: web1: disk move was interrupted ({left}")
     assert list_tasks(world)[0] == ("disk move", "n1", "interrupted")
-    assert not world.nodes["n1"].files.find(claims.FILE)
+    assert not world.nodes["n1"].files.find(OWN_CLAIMS.path)
 
 
 def test_tasks_are_those_of_all_nodes_with_the_running_ones_first():
@@ -212,7 +213,7 @@ def test_a_task_has_no_password_of_an_address():
     world.kvmha("n1", "guest import ssh://root:geheim@n2/101", rc=2)
     assert "ssh://...@n2/101" in world.kvmha("n1", "tasks").out
     assert not [
-        path for path, file in world.nodes["n1"].files.walk(tasks.FOLDER) if b"geheim" in getattr(file, "content", b"")
+        path for path, file in world.nodes["n1"].files.walk(TASKS.path) if b"geheim" in getattr(file, "content", b"")
     ]
 
 
@@ -235,7 +236,7 @@ def test_the_shutdown_and_the_start_of_the_cluster_are_tasks():
 def test_a_full_disk_under_the_tasks_fails_no_command():
     world = stopped_guest()
     before = list_tasks(world)
-    world.on_step = lambda _process, name: name.startswith(f"write {tasks.FOLDER}")
+    world.on_step = lambda _process, name: name.startswith(f"write {TASKS.path}")
     world.kvmha("n1", MOVE, rc=0)
     assert is_in_pool("web1", "vda", "one")(world)
     assert list_tasks(world) == before

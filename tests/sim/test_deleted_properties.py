@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 from kvmha.storage import definition_copies
+from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import clusters, faults, invariants, pair
@@ -46,7 +47,7 @@ def test_a_guest_fails_over_from_the_copy_and_one_command_puts_all_back():
     assert invariants.find_places(world) == {"web1": "n2"}, world.story()
     for name in world.nodes:
         assert world.run(name, "sh", "-c", "rm /var/lib/pacemaker/cib/cib-*.raw").rc == 0
-    world.run("n1", "rm", definition_copies.PATH)
+    world.run("n1", "rm", DEFINITION_COPY.path)
     world.kvmha("n1", UNDO, rc=0)
     assert (read_stored(world), read_records(world)) == before
 

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.actions.guest_data.removed_snapshots import RECORDS
+from kvmha.store.files import SNAPSHOT_RECORDS
 from kvmha.tools.domain import addresses, interfaces
 from tests.sim import clusters, invariants
 from tests.sim.guests import DROP, END, REWIND, STOP
@@ -194,7 +194,9 @@ def test_a_snapshot_keeps_its_name_and_definition_after_the_loss_of_its_node():
     assert (has_bridges(first="br0", second="br0")(world), has_media("")(world)) == (True, True)
     undos = (row["id"] for row in ask(world, "snapshot list gw") if row["kind"] == "undo")
     type_lines(world, *(f"snapshot remove gw {name}" for name in ("old", *undos)))
-    folders = (node.files.find(f"{RECORDS}/{find_defined(world, 'gw').uuid}") for node in world.nodes.values())
+    folders = (
+        node.files.find(f"{SNAPSHOT_RECORDS.path}/{find_defined(world, 'gw').uuid}") for node in world.nodes.values()
+    )
     assert [folder.names() for folder in folders] == [[], [], []]
 
 

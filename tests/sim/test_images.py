@@ -12,6 +12,7 @@ import struct
 import pytest
 
 from kvmha.actions.images import catalog
+from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters, faults, invariants, pair
@@ -197,7 +198,7 @@ def test_a_node_without_its_copy_starts_the_guest_and_an_image_of_a_running_gues
     assert "is in a drive of new1" in world.kvmha("n1", f"image remove {NAME}", rc=2).err
     world.kvmha("n1", "guest undo new1", rc=0)
     for node in ("n1", "n3"):
-        world.nodes[node].files.remove(catalog.FOLDER)
+        world.nodes[node].files.remove(IMAGE_FILES.path)
     lose(world, "n2")
     assert world.wait_until(lambda: find_qemu(world, "new1"), 600), world.story()
     assert (list_media(world), list_names(world)) == ([[NAME], [""]], [NAME])

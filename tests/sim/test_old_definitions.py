@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.policy.pools import KEPT_S
-from kvmha.storage import definition_copies
+from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, own_properties, pool_disks
 from tests.sim import clusters, invariants, pair
@@ -115,6 +115,6 @@ def test_lost_definitions_are_checked_when_they_come_back():
     assert "db1-vda.qcow2 is a disk of" in world.kvmha("n1", "guest add /root/new1.xml --stopped", rc=2).err
     timers.stop(world)
     for node in world.nodes:
-        world.run(node, "rm", definition_copies.PATH)
+        world.run(node, "rm", DEFINITION_COPY.path)
     world.kvmha("n1", "guest add /root/new1.xml --stopped", rc=0)
     assert "db1-vda.qcow2 is a disk of" in world.kvmha("n1", "guest undo --all", rc=2).err

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from kvmha.actions.guest_config import lost_configurations
+from kvmha.store.files import LOST_CIBS
 from tests.sim import clusters, faults, invariants, pair
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.test_status import Status
@@ -145,7 +145,7 @@ def test_after_an_accepted_loss_the_other_configuration_is_kept_and_named():
     world.kvmha("n2", "guest restart web1", rc=0)
 
     files = world.nodes["n1"].files
-    (missing,) = (path for path, _entry in files.walk(lost_configurations.FOLDER) if path.endswith("/missing"))
+    (missing,) = (path for path, _entry in files.walk(LOST_CIBS.path) if path.endswith("/missing"))
     assert b"<name>shop</name>" in files.read(missing.replace("missing", "guests/shop.xml"))
     run(world, "n1", "qemu-img convert -f raw -O raw /dev/vg0/shop-vda /root/shop.raw")
     world.kvmha("n1", f"guest create shop {FIELDS} image=/root/shop.raw", rc=0)

@@ -7,6 +7,7 @@ import pytest
 from kvmha.actions.images import own_copies
 from kvmha.features.guests import first_boot, pause, power
 from kvmha.features.imports import imported_disks
+from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import clusters
 from tests.sim.guest_stories import FILE, edit_cib, read_stored, rewrite, virsh
@@ -227,10 +228,10 @@ def test_an_import_stops_before_it_fills_the_pool_of_other_guests(monkeypatch):
 def test_an_image_of_unknown_size_does_not_fill_the_disk_of_its_host():
     world = clusters.three_nodes()
     files = world.nodes["n1"].files
-    files.make_folders(own_copies.FOLDER)
-    files.get(own_copies.FOLDER).volume.free = 10 * MIB
+    files.make_folders(IMAGE_FILES.path)
+    files.get(IMAGE_FILES.path).volume.free = 10 * MIB
     assert_call_refused(world, lambda host: own_copies.write_draft(host, "debian", [b"data"], print), "the image needs")
-    assert not any(entry.size for _path, entry in files.walk(own_copies.FOLDER))
+    assert not any(entry.size for _path, entry in files.walk(IMAGE_FILES.path))
 
 
 def test_a_guest_that_libvirt_has_paused_for_a_migration_is_not_resumed(monkeypatch):

@@ -12,6 +12,7 @@ import pytest
 from kvmha.features.site import replica_checks, replica_files, standby
 from kvmha.features.site.this_site import open_standby
 from kvmha.policy.disk_marks import DiskMark
+from kvmha.store.files import SITE_REPLICAS
 from tests.sim import clusters, invariants, sites
 from tests.sim.disk import Disk
 from tests.sim.files import Device
@@ -296,7 +297,7 @@ def test_after_a_loss_samples_find_an_emptied_device_whose_writes_nobody_has_cou
 
 def test_the_other_node_starts_a_replica_without_the_repository():
     world = replicated()
-    path = f"{replica_files.FOLDER}/{sites.read_replicas(world)[GUEST].backup}{replica_files.SUFFIX}"
+    path = f"{SITE_REPLICAS.path}/{sites.read_replicas(world)[GUEST].backup}{replica_files.SUFFIX}"
     assert [world.nodes[node].files.get(path).mode for node in sites.NODES[STANDBY]] == [0o600, 0o600]
     sites.lose(world, HOME)
     put_back = take_repository(world)
@@ -319,7 +320,7 @@ def test_a_replica_of_an_earlier_release_gets_its_files_and_marks_also_without_t
 
     assert world.finish(world.nodes["b1"].spawn(("kvmha", "site", "pull"), play=forget_marks)).rc == 0
     for node in sites.NODES[STANDBY]:
-        world.run(node, "rm", "-r", replica_files.FOLDER)
+        world.run(node, "rm", "-r", SITE_REPLICAS.path)
     assert read_status(world)["comparison_age_s"] is None
     sites.lose(world, HOME)
     assert "comparing its site replica" in world.kvmha("b1", "site pull", rc=1).out
@@ -334,7 +335,7 @@ def test_a_node_has_only_the_files_that_a_replica_needs():
     world = replicated()
 
     def list_files():
-        return {name for node in sites.NODES[STANDBY] for name in world.nodes[node].files.names(replica_files.FOLDER)}
+        return {name for node in sites.NODES[STANDBY] for name in world.nodes[node].files.names(SITE_REPLICAS.path)}
 
     expect(world, "b1", "site pull")
     assert list_files() == {sites.read_replicas(world)[GUEST].backup + replica_files.SUFFIX}

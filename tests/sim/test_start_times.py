@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kvmha.cluster.state import start_times
+from kvmha.store.files import START_TIMES
 from tests.sim import pace, pair
 from tests.sim.guests import STOP
 
@@ -56,7 +57,7 @@ def test_it_outlasts_a_reboot_of_its_node(world):
 
 
 def test_a_damaged_file_loses_only_its_damaged_words(world):
-    world.nodes["n1"].files.put(start_times.PATH, "db1,1700000000,2500 db2,x,1 \0\0\0")
+    world.nodes["n1"].files.put(START_TIMES.path, "db1,1700000000,2500 db2,x,1 \0\0\0")
     world.kvmha("n1", "cluster watch", rc=0)
     assert sorted(start.resource for start in query(world)) == ["db1", "web1"]
 

@@ -23,11 +23,11 @@ import pytest
 from kvmha.actions.command_frame import claims
 from kvmha.actions.guest_config import lost_configurations
 from kvmha.actions.replication import last_equal
-from kvmha.features.reconcile import configurations
 from kvmha.firmware import copies
 from kvmha.policy import firmware_copies
 from kvmha.record import plain
 from kvmha.storage import definition_copies, left_disks
+from kvmha.store.files import DEFINITION_COPY, LAST_EQUAL, LEFT_DISKS, OWN_CIB, SHARED_CIB
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, guest_order, own_properties
 from tests.sim import clusters, invariants, pair, programs, sites
@@ -177,22 +177,22 @@ def test_a_claim_is_read(name):
 @pytest.mark.quick
 def test_the_marks_of_disks_are_read():
     node = build("5-pair").nodes["n1"]
-    (mark,) = json.loads(node.files.read(left_disks.PATH))["marks"]
+    (mark,) = json.loads(node.files.read(LEFT_DISKS.path))["marks"]
     disk = f"<disk type='block'><source dev='{mark['source']}'/><target dev='vdb'/></disk>"
     xml = clusters.DOMAIN.format(name="web1", uuid=mark["uuid"], disks=disk)
     world = boot("5-pair")
     found = []
     world.finish(world.nodes["n2"].spawn(["agent"], play=lambda own: found.extend(left_disks.find(own.node.host, xml))))
     assert plain(found) == [mark]
-    assert last_equal.read(node.host) == json.loads(node.files.read(last_equal.PATH))["times"] != {}
+    assert last_equal.read(node.host) == json.loads(node.files.read(LAST_EQUAL.path))["times"] != {}
 
 
 @pytest.mark.quick
 def test_the_copies_of_the_configuration_and_of_the_definitions_are_read():
     files = build("5-pair").nodes["n1"].files
-    kept = definition_copies.parse_copy(files.read(definition_copies.PATH))
+    kept = DEFINITION_COPY.parse(files.read(DEFINITION_COPY.path), definition_copies.NodeCopy)
     assert (list(kept.current), "kvmha-disks" in kept.records) == (["web1"], True)
-    for path in (configurations.SHARED, configurations.OWN):
+    for path in (SHARED_CIB.path, OWN_CIB.path):
         assert lost_configurations.read_definitions(cib.load(files.read(path).decode())) == kept.current
 
 

@@ -6,6 +6,7 @@ import json
 
 from kvmha.actions.command_frame import tasks
 from kvmha.alert import power_on
+from kvmha.store.files import TASK_LOCKS, TASKS
 from tests.sim import clusters, faults
 from tests.sim.moments import held
 from tests.sim.tools import timers
@@ -28,7 +29,7 @@ def test_a_run_with_nothing_to_do_writes_nothing():
     world.on_step = lambda _process, name: steps.append(name)
     for line in ("cluster watch", "cluster start --due", "fence power-on", "drbd verify --all"):
         world.kvmha("n1", line, rc=0)
-    assert not [step for step in steps if tasks.FOLDER in step or tasks.LOCKS in step]
+    assert not [step for step in steps if TASKS.path in step or TASK_LOCKS.path in step]
 
 
 def test_the_watch_names_what_it_has_repaired():

@@ -7,8 +7,8 @@ import re
 
 from kvmha.features.update import plan as update_plan
 from kvmha.features.update import runner
-from kvmha.nodes import lock
 from kvmha.policy.update_run import STOPPED
+from kvmha.store.files import DRILL_RUNNER
 from tests.sim import invariants
 from tests.sim.moments import held
 from tests.sim.tools import timers
@@ -60,7 +60,7 @@ def test_one_node_after_the_other_is_emptied_updated_and_used_again():
     printed = run_for_json(world, "update run")
     assert (printed["result"], printed["successor"], printed["dry_run"]) == ("handed-over", "n2", False)
     assert "n1: is updated by n2, which now continues the update" in printed["said"]
-    assert not world.nodes["n1"].files.find(lock.PID_FILE)
+    assert not world.nodes["n1"].files.find(DRILL_RUNNER.path)
     world.settle()
     assert re.findall(r"(\w+: (?:has migrated to n\d|reboot))$", world.story(1000), re.MULTILINE) == [
         "db1: has migrated to n3", "n2: reboot", "db1: has migrated to n2",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.actions.command_frame import tasks
+from kvmha.store.files import TASKS
 from tests.sim import driver
 from tests.sim.plugin import judge
 from tests.sim.test_every_verb import WITHOUT_FRAME, begins, list_all_verbs
@@ -21,7 +21,7 @@ def mark_first_cases(cases):
 def test_without_a_fault(case):
     steps = driver.find_steps(case).values()
     assert steps
-    has_task = any(step.is_own and step.name.startswith(f"write {tasks.FOLDER}/") for step in steps)
+    has_task = any(step.is_own and step.name.startswith(f"write {TASKS.path}/") for step in steps)
     assert has_task or any(begins(case.line, words) for words in WITHOUT_FRAME), "it passes no frame"
 
 

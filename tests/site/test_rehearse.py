@@ -13,12 +13,13 @@ import pytest
 from kvmha.actions.pools.folder_storage import FolderStorage
 from kvmha.actions.sandbox import copy_boot
 from kvmha.actions.sandbox.copy_group import CopyGroup
-from kvmha.cluster.description import site_yaml, stored_description
+from kvmha.cluster.description import stored_description
 from kvmha.errors import UserError
 from kvmha.features.site import rehearsal
 from kvmha.features.site.pull_disks import DiskUpdate
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.site import TAKEN
+from kvmha.store.files import REHEARSAL_LOCKS, SITE_YAML
 from kvmha.tools.linux import capacity
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.backups.linux_guests import after_answer_of, back_up, find_leftovers, in_background, wait_until
@@ -130,7 +131,7 @@ def test_a_switch_does_not_wait_for_a_rehearsal(node, sites, number):
         with standby.hold("web1"):
             assert process.wait(60) in ((-signal.SIGKILL,) if number else (130, -signal.SIGKILL))
     assert ("n1: its rehearsal was ended" in sites.journal) == (number != signal.SIGKILL)
-    assert (describe_files(sites), sites.replica().rehearsal, os.listdir(rehearsal.MARKS)) == (before, None, [])
+    assert (describe_files(sites), sites.replica().rehearsal, os.listdir(REHEARSAL_LOCKS.path)) == (before, None, [])
 
 
 @pytest.mark.slow
@@ -154,7 +155,7 @@ def test_a_cluster_rehearses_the_replicas_of_its_pool(node, sites, monkeypatch):
     # n2 is off, so it cannot show that it has the pool's folder too.
     monkeypatch.setattr(FolderStorage, "_refuse_unshared", lambda *_: None)
     back_up(sites.workplace, "web1")
-    node.remove(site_yaml.PATH)
+    node.remove(SITE_YAML.path)
     sites.sh("mkdir nas")
     site = SITE.format(of="demo", folder=FOLDER, repository=f"{FOLDER}/repository", site="", backup="")
     sections = site.partition("\n")[2].replace(f"folder: {FOLDER}/replicas", "pool: nas")

@@ -12,10 +12,11 @@ from lxml import etree
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog
-from kvmha.cluster.description import site_yaml, stored_description
+from kvmha.cluster.description import stored_description
 from kvmha.cluster.state import site_state
 from kvmha.features.site import pull, this_site
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.store.files import SITE_YAML
 from tests import private_libvirt
 from tests.backup_workplace import Workplace
 from tests.backups.guest import DISK, RESOURCE
@@ -57,7 +58,7 @@ class Sites:
         self.sh("for name in $(virsh -q list --all --name); do virsh -q undefine --nvram $name; done")
         for path in self._mounts:
             self.sh(f"umount {path}")
-        self.node.remove(site_yaml.PATH)
+        self.node.remove(SITE_YAML.path)
 
     def wall_clock(self):
         return time.time() + self.ahead_s
@@ -128,7 +129,7 @@ class Sites:
     def set_up(self, *, site="", backup="", of="demo", repository=f"{FOLDER}/repository"):
         """Write site.yaml, with more fields of its sections."""
         self.node.write(
-            site_yaml.PATH, SITE.format(folder=FOLDER, of=of, repository=repository, site=site, backup=backup)
+            SITE_YAML.path, SITE.format(folder=FOLDER, of=of, repository=repository, site=site, backup=backup)
         )
 
     @property

@@ -9,9 +9,10 @@ import pkgutil
 import pytest
 
 import kvmha
-from kvmha import decision_journal
+from kvmha.store.files import DECISIONS
 from tests.fake_psutil import use_fake_psutil
 from tests.fakes import FakeHost
+from tests.places import relocate
 
 PROGRAMS = ("kvmha.__main__", "kvmha.actions.backup_store.piece_file_system")
 """These modules run in processes of their own, and the second needs pyfuse3."""
@@ -40,7 +41,7 @@ def pages(checkout):
 @pytest.fixture(autouse=True)
 def own_journal(monkeypatch, tmp_path):
     """Keep the tests' decisions out of the machine's journal."""
-    monkeypatch.setattr(decision_journal, "FOLDER", str(tmp_path / "decisions"))
+    relocate(monkeypatch, DECISIONS, str(tmp_path / "decisions"))
 
 
 @pytest.fixture(autouse=True)

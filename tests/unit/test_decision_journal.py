@@ -14,6 +14,7 @@ from kvmha.policy import decision_tags, decisions, failover, placement, start_ch
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, NodeFenceDevice, Resource
 from kvmha.policy.placement import admission, hosts_and_guests
 from kvmha.policy.scheduler_plan import FENCE, PlannedAction, PlannedChange, PlannedTransition
+from kvmha.store.files import DECISIONS
 from tests.fakes import FakeHost
 from tests.unit.policy.decision_records import find_records
 from tests.unit.policy.placement import clusters
@@ -61,7 +62,7 @@ def test_a_decision_is_read_back_whole_and_made_again():
 def test_another_answer_is_shown_by_its_place(capsys):
     host = JournalHost()
     name = admitted(host)
-    path = f"{decision_journal.FOLDER}/{name}.json"
+    path = f"{DECISIONS.path}/{name}.json"
     changed = json.loads(host.read(path))
     changed["answer"]["fields"]["act"] = "refuse"
     host.write(path, json.dumps(changed))
@@ -116,7 +117,7 @@ def test_another_answer_is_shown_by_its_place(capsys):
 def test_what_cannot_be_made_again_is_said(edit, message, capsys):
     host = JournalHost()
     name = admitted(host)
-    path = f"{decision_journal.FOLDER}/{name}.json"
+    path = f"{DECISIONS.path}/{name}.json"
     host.write(path, json.dumps({**json.loads(host.read(path)), **edit}))
     assert main.main(["replay", name], host) == 2
     assert message in capsys.readouterr().err
@@ -126,7 +127,7 @@ def test_what_cannot_be_made_again_is_said(edit, message, capsys):
 def test_a_broken_entry_is_one_sentence_and_hides_no_other(text, capsys):
     host = JournalHost()
     good = admitted(host)
-    host.write(f"{decision_journal.FOLDER}/29990101T000000.000-aaaa.json", text)
+    host.write(f"{DECISIONS.path}/29990101T000000.000-aaaa.json", text)
     assert [entry.id for entry in decision_journal.read_entries(host)] == [good]
     assert main.main(["replay", "2999"], host) == 2
     assert len(capsys.readouterr().err.splitlines()) == 1
@@ -144,7 +145,7 @@ def test_a_broken_entry_is_one_sentence_and_hides_no_other(text, capsys):
 def test_an_entry_that_somebody_changed_is_one_sentence(verb, edit, capsys):
     host = JournalHost()
     name = admitted(host)
-    path = f"{decision_journal.FOLDER}/{name}.json"
+    path = f"{DECISIONS.path}/{name}.json"
     host.write(path, json.dumps({**json.loads(host.read(path)), **edit}))
     assert main.main([verb, name], host) == 2
     printed = capsys.readouterr()
@@ -154,7 +155,7 @@ def test_an_entry_that_somebody_changed_is_one_sentence(verb, edit, capsys):
 def test_an_answer_of_another_shape_is_a_difference(capsys):
     host = JournalHost()
     name = admitted(host)
-    path = f"{decision_journal.FOLDER}/{name}.json"
+    path = f"{DECISIONS.path}/{name}.json"
     host.write(path, json.dumps({**json.loads(host.read(path)), "answer": {"record": "x", "fields": 3}}))
     assert main.main(["replay", name], host) == 1
     assert "answer.fields: was 3" in capsys.readouterr().out
@@ -197,7 +198,7 @@ def test_part_of_an_id_must_fit_one_only():
 
 
 def test_the_oldest_go_first(monkeypatch):
-    monkeypatch.setattr(decision_journal, "MAX_ENTRIES", 3)
+    monkeypatch.setitem(vars(DECISIONS), "most_entries", 3)
     host = JournalHost()
     made = [admitted(host) for _ in range(5)]
     assert decision_journal.entry_ids(host) == made[2:]
@@ -235,7 +236,7 @@ def test_a_record_without_a_tag_stops_nobody(mocker):
 def test_a_decision_outlives_the_renaming_of_its_record(monkeypatch):
     host = JournalHost()
     name = admitted(host)
-    assert "kvmha.policy" not in host.read(f"{decision_journal.FOLDER}/{name}.json")
+    assert "kvmha.policy" not in host.read(f"{DECISIONS.path}/{name}.json")
     monkeypatch.setattr(placement, "Renamed", placement.PlacementCluster, raising=False)
     monkeypatch.delattr(hosts_and_guests, "PlacementCluster")
     monkeypatch.setitem(decision_tags.PLACES, "placement-cluster", "placement:Renamed")
@@ -315,7 +316,7 @@ def test_where_todays_code_answers_another_way_the_place_is_shown():
 def test_the_large_ones_have_so_much_room_together(monkeypatch):
     monkeypatch.setattr(decision_journal, "LARGE", 100)
     host = JournalHost()
-    size = host.size(f"{decision_journal.FOLDER}/{admitted(host)}.json")
+    size = host.size(f"{DECISIONS.path}/{admitted(host)}.json")
     monkeypatch.setattr(decision_journal, "MAX_LARGE_BYTES", size * 5 // 2)
     made = [admitted(host) for _ in range(4)]
     assert decision_journal.entry_ids(host) == made[2:]

@@ -100,8 +100,6 @@ def test_a_bar_loses_its_backslash_only_in_the_code_of_a_table():
     assert site_pages.with_plain_bars("| `a\\|b` \\| c |\n`d\\|e`") == "| `a|b` \\| c |\n`d\\|e`"
 
 
-
-
 def test_the_ports_beside_the_generated_table_are_those_of_the_code():
     text = typed_page.section(read("docs/files-ports-security.md"), "Ports").partition("<!-- end -->")[2]
     assert re.findall(r"TCP (\d+)", text) == [str(silent_devices.PORT), QNETD_PORT, str(EXPORTER_PORT)]

@@ -10,8 +10,8 @@ import pytest
 
 from kvmha.alert import power_on
 from kvmha.cli import main
-from kvmha.cluster.downtime import drill_store
 from kvmha.features.incidents import writer
+from kvmha.store.files import DRILL_UNDER_WAY
 from kvmha.tools.systemd import background, systemctl
 from tests.fakes import FakeHost
 
@@ -127,7 +127,7 @@ def test_every_timer_has_its_service_and_only_what_harms_nobody_is_on_from_the_i
 
 
 def test_a_drill_that_is_under_way_has_its_runner_s_death_waited_for(checkout):
-    assert f"PathExists={drill_store.UNFINISHED_MARKER}\n" in units(checkout, "path")["kvmha-lost-drill"]
+    assert f"PathExists={DRILL_UNDER_WAY.path}\n" in units(checkout, "path")["kvmha-lost-drill"]
 
 
 def test_a_change_of_the_configuration_is_what_the_foretelling_waits_for(checkout):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 
-from kvmha.cluster.description import site_yaml
+from kvmha.store.files import SITE_YAML
 from tests.zoo.animals import FOLDER
 
 SITE = """\
@@ -37,9 +37,9 @@ class Copies:
             self.kvmha("site", "rehearse")
             assert self.sh("sha256sum standby/disks/*") == before
         finally:
-            self.sh(f"rm -rf standby {site_yaml.PATH} /var/lib/kvmha/site")
+            self.sh(f"rm -rf standby {SITE_YAML.path} /var/lib/kvmha/site")
         self.place.start(self.name)
 
     def describe_standby(self, cluster, unencrypted):
         text = shlex.quote(SITE.format(folder=FOLDER, cluster=cluster, unencrypted=unencrypted))
-        self.sh(f"mkdir -p standby /etc/kvmha; printf %s {text} > {site_yaml.PATH}")
+        self.sh(f"mkdir -p standby /etc/kvmha; printf %s {text} > {SITE_YAML.path}")

@@ -14,6 +14,7 @@ import pytest
 
 from kvmha.actions.images import catalog
 from kvmha.host import Host
+from kvmha.store.files import IMAGE_FILES
 from tests import installer_iso
 from tests.zoo import keeper, one_node
 from tests.zoo.animals import FOLDER, OPEN_VSWITCH
@@ -84,7 +85,7 @@ def test_an_installer_restarts_into_its_system_and_a_node_without_the_drivers_st
     assert "is in a drive of win1" in kvmha(node, "image remove drivers.iso", rc=2).err
     kvmha(node, "image remove win.iso")
     node.stop("win1")
-    node.sh(f"rm {catalog.FOLDER}/*-drivers.iso")
+    node.sh(f"rm {IMAGE_FILES.path}/*-drivers.iso")
     node.start("win1")
     assert list_media(node.sh("virsh dumpxml win1")) == ["", ""]
     node.stop("win1")
@@ -140,7 +141,7 @@ def test_a_download_is_whole_or_gone_and_its_password_stays_with_its_server(node
     node.sh("qemu-img create -f qcow2 -F raw -b system.raw overlay.qcow2")
     content = node.read_bytes(f"{FOLDER}/debian.qcow2")
     logins = []
-    before = node.list_names(catalog.FOLDER)
+    before = node.list_names(IMAGE_FILES.path)
     with serve(content, logins) as mirror, serve(content, logins, mirror) as server:
         url = f"http://me:se%2Fcret7@{server}"
         texts = []
@@ -152,7 +153,7 @@ def test_a_download_is_whole_or_gone_and_its_password_stays_with_its_server(node
             f"{FOLDER}/overlay.qcow2": "keeps part of its data in 'system.raw' too",
         }.items():
             texts.append(kvmha(node, f"image add {source}", rc=2).err)
-            assert (message in texts[-1], node.list_names(catalog.FOLDER)) == (True, before), texts[-1]
+            assert (message in texts[-1], node.list_names(IMAGE_FILES.path)) == (True, before), texts[-1]
         logins.clear()
         node.write(f"{FOLDER}/url", f"{url}/moved/debian.qcow2\n")
         done = kvmha(node, f"image add --url-file {FOLDER}/url --json")

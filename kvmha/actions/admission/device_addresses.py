@@ -14,11 +14,11 @@ from kvmha.actions.admission import libvirt_access
 from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.files import STAND_IN_LOCK
 from kvmha.tools.domain import addresses, disk_order, editor, parse_identity, stand_in
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.qemu import qemu_process
 
-LOCK = "/run/kvmha/stand-in.lock"
 LOCK_WAIT_S = 30.0
 
 STAND_IN_FILE = f"/etc/libvirt/qemu/{stand_in.NAME}.xml"
@@ -105,10 +105,10 @@ def remove_stand_in(host: Host) -> None:
 @contextlib.contextmanager
 def _hold_stand_in(host: Host) -> Iterator[None]:
     """Be the only command of this node that has a stand-in. Raises CommandError."""
-    lock = host.lock(LOCK, timeout=LOCK_WAIT_S)
+    lock = host.lock(STAND_IN_LOCK.path, timeout=LOCK_WAIT_S)
     if lock is None:
         raise CommandError(
-            (LOCK,),
+            (STAND_IN_LOCK.path,),
             with_remedy(f"is locked by another command for {LOCK_WAIT_S:.0f} s", "see " + advise("kvmha tasks")),
         )
     try:

@@ -17,6 +17,7 @@ from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.record import plain
+from kvmha.store.files import CLUSTER_YAML
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -70,7 +71,7 @@ def _read_description(host: Host, document: Document) -> tuple[ClusterDescriptio
     described = cluster_source.read_node_description(host, document.root)[0]
     with contextlib.suppress(OSError):
         if described is not None:
-            return described, description_text.hide_for_readers(host.read_user_text(cluster_source.DESCRIPTION))
+            return described, description_text.hide_for_readers(host.read_user_text(CLUSTER_YAML.path))
     return described, ""
 
 

@@ -17,12 +17,10 @@ from kvmha.actions.guest_data.guest_view import GuestView
 from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.policy import byte_ranges
 from kvmha.policy.disk_pieces import SECOND, piece_path, piece_sizes
+from kvmha.store.files import DISK_PIECES
 from kvmha.tools.nbd import nbd_export
 
 PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "piece_file_system.py")
-
-FOLDER = "/run/kvmha/disk-pieces"
-"""Where they are mounted; whoever is not in their namespace sees an empty folder."""
 
 MOUNT_LIMIT = 60.0
 
@@ -43,7 +41,7 @@ class MountedPieces:
         self._fd = fd
         self._rest = b""
         self._last = ""
-        self.folder = FOLDER
+        self.folder = DISK_PIECES.path
         self.launcher = ("nsenter", f"--mount=/proc/{pid}/ns/mnt", "--")
         """Starts a command that sees them."""
         self.bytes_read = 0
@@ -100,7 +98,7 @@ def mounted_pieces(
 
     Raises PiecesError, CommandError.
     """
-    os.makedirs(FOLDER, mode=0o700, exist_ok=True)
+    os.makedirs(DISK_PIECES.path, mode=0o700, exist_ok=True)
     argv = ("unshare", "--mount", "--propagation", "slave", "--", sys.executable, "-I", PROGRAM)
     order = _format_order(view, stamps, now)
     pid, fd = host.start_streaming(*ending_with_us(), *argv, given=order)
@@ -121,7 +119,7 @@ def _format_order(view: GuestView, stamps: Mapping[str, Mapping[int, int]], now:
         for index, stamp in sorted(stamps[disk.target].items()):
             pieces.append((piece_path(disk.target, index), sizes[index], stamp, number, index * sizes[0]))
     order = {
-        "folder": FOLDER,
+        "folder": DISK_PIECES.path,
         "sources": [disk.source for disk in view.disks],
         "zeros": [byte_ranges.merge(disk.zeros) for disk in view.disks],
         "nbd": os.path.dirname(nbd_export.import_binding().__file__),

@@ -16,13 +16,11 @@ from kvmha.actions.backup_store.stored_guest import LIVE_DEFINITION, MOST_BYTES
 from kvmha.host import Host
 from kvmha.policy.disk_pieces import piece_path, piece_size
 from kvmha.policy.stored_backups import Backup
+from kvmha.store.files import REPOSITORY_MOUNT
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.qemu.qemu_block import BlockAccess
 from kvmha.tools.restic import Restic, StoredFile
-
-MOUNT_FOLDER = "/run/kvmha/repository"
-"""Where the repository is mounted; whoever is not in its namespace sees an empty folder."""
 
 
 @contextlib.contextmanager
@@ -43,12 +41,12 @@ def served_disks(
     """
     made_as = backup.made_as or backup.guest
     is_secret = _may_be_encrypted(restic, backup, files)
-    os.makedirs(MOUNT_FOLDER, mode=0o700, exist_ok=True)
+    os.makedirs(REPOSITORY_MOUNT.path, mode=0o700, exist_ok=True)
     with contextlib.ExitStack() as stack:
-        launcher = stack.enter_context(restic.mounted(MOUNT_FOLDER, host=made_as, has_lock=has_lock))
+        launcher = stack.enter_context(restic.mounted(REPOSITORY_MOUNT.path, host=made_as, has_lock=has_lock))
         for target, socket in sockets.items():
             paths = list(_list_parts(backup, files, target, os.path.dirname(socket)))
-            folder = f"{MOUNT_FOLDER}/ids/{backup.id}"
+            folder = f"{REPOSITORY_MOUNT.path}/ids/{backup.id}"
             serve = functools.partial(nbdkit.serve_files, host, folder, paths, launcher=launcher)
             if is_secret:
                 inner = stack.enter_context(tempfile.TemporaryDirectory(prefix="kvmha-nbd-")) + "/socket"
@@ -61,7 +59,7 @@ def served_disks(
                 stack.enter_context(serve(socket, owner=owner, has_labels=has_labels))
 
         def remount() -> None:
-            stack.enter_context(restic.mounted(MOUNT_FOLDER, host=made_as, has_lock=has_lock, over=launcher))
+            stack.enter_context(restic.mounted(REPOSITORY_MOUNT.path, host=made_as, has_lock=has_lock, over=launcher))
 
         yield remount
 

@@ -22,10 +22,10 @@ from kvmha.policy.claims import STOP, Claim, describe, is_rival, makes_way
 from kvmha.record import plain
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.decoding import from_plain
+from kvmha.store.files import OWN_CLAIMS
 from kvmha.tools.pacemaker import attrd_updater
 
 ATTRIBUTE = "kvmha-claims"
-FILE = "/run/kvmha/claims.json"
 FORMAT = 1
 
 TIMEOUT_S = 30.0
@@ -43,7 +43,7 @@ WAY_POLL_S = 1.0
 def read_own(host: Host) -> list[Claim]:
     """Return the claims of the commands that run on this node."""
     try:
-        claims = _parse(host.read(FILE))
+        claims = _parse(host.read(OWN_CLAIMS.path))
     except (OSError, CommandError):
         return []
     return [claim for claim in claims if tasks.is_running(host, claim.task)]
@@ -70,7 +70,7 @@ def publish(access: NodeAccess) -> None:
     host = access.host
     published = _query_published(host)
     own = [claim for claim in published or () if claim.node == access.here]
-    if read_own(host) != own or (not own and host.exists(FILE)):
+    if read_own(host) != own or (not own and OWN_CLAIMS.exists(host)):
         _store(host, lambda claims: claims, is_cluster=published is not None)
 
 
@@ -185,23 +185,24 @@ def _without(claims: list[Claim], claim: Claim) -> list[Claim]:
 
 def _store(host: Host, edit: Callable[[list[Claim]], list[Claim]], *, is_cluster: bool, ended: str = "") -> None:
     """Change this node's claims, and publish them; the task whose claim has ``ended`` stays there as a mark."""
-    held = host.lock(f"{FILE}.lock", timeout=TIMEOUT_S)
+    held = host.lock(f"{OWN_CLAIMS.path}.lock", timeout=TIMEOUT_S)
     if held is None:
         raise CommandError(
-            (FILE,), with_remedy(f"is locked by another command for {TIMEOUT_S:.0f} s", "see " + advise("kvmha tasks"))
+            (OWN_CLAIMS.path,),
+            with_remedy(f"is locked by another command for {TIMEOUT_S:.0f} s", "see " + advise("kvmha tasks")),
         )
     try:
         claims = edit(read_own(host))
         text = json.dumps({"format": FORMAT, "claims": plain(claims), "ended": ended}, separators=(",", ":"))
         if claims:
-            host.write(FILE, text)
+            host.write(OWN_CLAIMS.path, text)
         if is_cluster:
             # Without the signs that versions of Pacemaker escape in different ways.
             value = re.sub(r"[&<>']|\\\\", lambda sign: f"\\u{ord(sign[0][0]):04x}", text).replace('"', "'")
             attrd_updater.write(host, ATTRIBUTE, value if claims or ended else "", timeout=TIMEOUT_S)
         if not claims:
             # Last: while it is there, the timer publishes.
-            host.remove(FILE)
+            OWN_CLAIMS.remove(host)
     finally:
         host.unlock(held)
 

@@ -9,21 +9,14 @@ A task has no arguments and no error messages, which may hold secrets. One that 
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 from collections.abc import Iterator
 from typing import Final, Literal
 
 from kvmha.host import Host
-from kvmha.record import Record, plain
-from kvmha.store.decoding import from_plain
-
-FOLDER = "/var/lib/kvmha/tasks"
-LOCKS = "/run/kvmha/tasks"
-FORMAT = 1
-
-MOST_TASKS = 1000
-"""How many are kept of people, and as many of timers: a timer's tasks displace none of a person."""
+from kvmha.record import Record
+from kvmha.store.file_row import File
+from kvmha.store.files import TASK_LOCKS, TASKS
 
 TIMER = "timer"
 """The user of background work."""
@@ -62,18 +55,23 @@ def choose_id(host: Host, node: str) -> str:
     milliseconds = int(host.wall_clock() * 1000)
     while True:
         name = f"{milliseconds:014d}-{node}-{os.getpid()}"
-        if not any(map(host.exists, (lock_path(name), _path(name, ""), _path(name, TIMER)))):
+        if not any(map(host.exists, (lock_path(name), _file(name, "").path, _file(name, TIMER).path))):
             return name
         milliseconds += 1
 
 
 def lock_path(task_id: str) -> str:
     """Return the file whose lock a task holds."""
-    return f"{LOCKS}/{task_id}"
+    return f"{TASK_LOCKS.path}/{task_id}"
 
 
-def _path(task_id: str, user: str) -> str:
-    return f"{FOLDER}/{'timers' if user == TIMER else 'people'}/{task_id}.json"
+def _folder(user: str) -> File:
+    """Timers have their own, so that their tasks displace none of a person."""
+    return TASKS.replace(place=f"{TASKS.path}/{'timers' if user == TIMER else 'people'}/")
+
+
+def _file(task_id: str, user: str) -> File:
+    return _folder(user).entry(task_id)
 
 
 @contextlib.contextmanager
@@ -104,48 +102,39 @@ def is_running(host: Host, task_id: str) -> bool:
 
 def write(host: Host, task: Task) -> None:
     """Write a task if that is possible, and remove the oldest ones at its end."""
-    path = _path(task.id, task.user)
-    folder = os.path.dirname(path)
+    folder = _folder(task.user)
     with contextlib.suppress(OSError):
         try:
-            host.write(path, _format(task))
+            folder.entry(task.id).write(host, task)
         except OSError:
             if task.result != RUNNING:
                 # It would say for ever that its node has died.
-                host.remove(path)
+                folder.entry(task.id).remove(host)
         if task.result != RUNNING:
-            for name in host.list_names(folder)[:-MOST_TASKS]:
+            for name in host.list_names(folder.path)[: -folder.most_entries]:
                 if not is_running(host, old := name.partition(".json")[0]):
-                    host.remove(f"{folder}/{name}")
+                    host.remove(f"{folder.path}/{name}")
                     host.remove(lock_path(old))
 
 
 def remove(host: Host, task: Task) -> None:
     """Remove a task if that is possible."""
     with contextlib.suppress(OSError):
-        host.remove(_path(task.id, task.user))
+        _file(task.id, task.user).remove(host)
 
 
 def read_own(host: Host) -> Iterator[Task]:
     """Yield the tasks of this node that can be read."""
-    for folder in (f"{FOLDER}/{name}" for name in host.list_names(FOLDER)):
-        for path in (f"{folder}/{name}" for name in host.list_names(folder) if name.endswith(".json")):
-            with contextlib.suppress(OSError, ValueError):
-                task = _read(host, path)
-                if task.result == RUNNING and not is_running(host, task.id):
-                    # It may have ended just now.
-                    task = _read(host, path)
-                    if task.result == RUNNING:
-                        task = task.replace(result=KILLED if host.exists(lock_path(task.id)) else NODE_DIED)
-                        # After a reboot the two would look the same.
-                        with contextlib.suppress(OSError):
-                            host.write(path, _format(task))
+    for folder in (_folder(""), _folder(TIMER)):
+        for file in map(folder.entry, folder.list_entries(host)):
+            task = file.read(host, Task)
+            if task is not None and task.result == RUNNING and not is_running(host, task.id):
+                # It may have ended just now.
+                task = file.read(host, Task)
+                if task is not None and task.result == RUNNING:
+                    task = task.replace(result=KILLED if host.exists(lock_path(task.id)) else NODE_DIED)
+                    # After a reboot the two would look the same.
+                    with contextlib.suppress(OSError):
+                        file.write(host, task)
+            if task is not None:
                 yield task
-
-
-def _format(task: Task) -> str:
-    return json.dumps({"format": FORMAT, **plain(task)})
-
-
-def _read(host: Host, path: str) -> Task:
-    return from_plain(Task, json.loads(host.read(path)))

@@ -36,6 +36,7 @@ from kvmha.policy.unfinished_work import (
     is_refused,
 )
 from kvmha.remedy import advise
+from kvmha.store.files import GUEST_FILES
 from kvmha.tools.pacemaker import absences
 from kvmha.tools.pacemaker.cib import (
     Document,
@@ -51,7 +52,6 @@ RENAMES = "kvmha-renames"
 """The properties of the guests whose copies have not followed yet: by the new name, the old one and the time."""
 
 # Where a node notes a guest that it makes outside the pools: the cluster has nothing of that one yet.
-NOTES = "/var/lib/kvmha/guests"
 NOTE_SUFFIX = ".first-boot"
 
 MAKERS = {"create": "guest create", "clone": "guest clone", "import": "guest import", "restore": "backup restore"}
@@ -262,22 +262,22 @@ def _read_replicas(live: Document) -> Iterator[UnfinishedWork]:
 def write_note(host: Host, guest: str, fields: Iterable[str]) -> str:
     """Note on this node that a claimed guest is being made; return the command that makes it again."""
     command = advise(("kvmha", "guest", "create", guest, "--overwrite", *fields))
-    host.write(f"{NOTES}/{guest}{NOTE_SUFFIX}", command, mode=0o600)
+    host.write(f"{GUEST_FILES.path}/{guest}{NOTE_SUFFIX}", command, mode=0o600)
     return command
 
 
 def remove_note(host: Host, guest: str) -> None:
     """Forget a guest that was being made."""
-    host.remove(f"{NOTES}/{guest}{NOTE_SUFFIX}")
+    host.remove(f"{GUEST_FILES.path}/{guest}{NOTE_SUFFIX}")
 
 
 def read_notes(host: Host) -> Iterator[UnfinishedWork]:
     """Yield the guests that this node has begun to make. Only root reads their fields."""
-    for file in (file for file in host.list_names(NOTES) if file.endswith(NOTE_SUFFIX)):
+    for file in (file for file in host.list_names(GUEST_FILES.path) if file.endswith(NOTE_SUFFIX)):
         guest = file.removesuffix(NOTE_SUFFIX)
         command = "the same kvmha guest create with --overwrite"
         with contextlib.suppress(OSError):
-            command = advise(host.read(f"{NOTES}/{file}"))
+            command = advise(host.read(f"{GUEST_FILES.path}/{file}"))
         yield UnfinishedWork(
             guest=guest, kind=NEW, verb="guest create", said="never finished its first boot", remedy=command
         )

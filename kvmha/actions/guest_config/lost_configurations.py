@@ -9,12 +9,10 @@ from kvmha.host import Host
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.remedy import advise
+from kvmha.store.files import LOST_CIBS
 from kvmha.tools.pacemaker.cib import Document, guest_definitions, own_properties, pool_disks
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
-
-FOLDER = "/var/lib/kvmha/lost-configurations"
-"""It has a folder for each, with cib.xml, the guests' definitions, DRBD's files, and MISSING."""
 
 MISSING = "missing"
 """A line for each thing that the cluster lacks. People remove this file when they have seen to it."""
@@ -63,7 +61,7 @@ def _list_contents(document: Document) -> dict[str, object]:
 
 def keep(host: Host, own: Document, missing: list[str]) -> str:
     """Keep a configuration with the list of what is missing of it; return the folder. Raises OSError."""
-    folder = f"{FOLDER}/{dates.format_utc(host.wall_clock(), dates.STAMP)}"
+    folder = f"{LOST_CIBS.path}/{dates.format_utc(host.wall_clock(), dates.STAMP)}"
     host.write(f"{folder}/cib.xml", own.text, mode=0o600)
     for name, stored in read_definitions(own).items():
         host.write(f"{folder}/guests/{name.replace('/', '_')}.xml", stored.xml, mode=0o600)
@@ -94,7 +92,7 @@ def summarize(missing: list[str]) -> str:
 
 def make_attribute(host: Host) -> str:
     """Return what this node has to tell: the oldest loss that nobody has seen to, or nothing. Raises OSError."""
-    paths = (f"{FOLDER}/{name}/{MISSING}" for name in sorted(host.list_names(FOLDER)))
+    paths = (f"{LOST_CIBS.path}/{name}/{MISSING}" for name in sorted(host.list_names(LOST_CIBS.path)))
     path = next(filter(host.exists, paths), "")
     return f"{path} {summarize(host.read(path).splitlines())}" if path else ""
 

@@ -14,6 +14,7 @@ from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.record import Record
 from kvmha.storage import definition_copies
+from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools import libvirt
 from kvmha.tools.domain import disk_elements, disk_sources, parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
@@ -62,8 +63,9 @@ class History:
 
     def read_other_copies(self) -> list[definition_copies.NodeCopy]:
         """Return the other nodes' copies of the definitions."""
-        texts = self._read_other_files(definition_copies.FOLDER, re.compile(re.escape(definition_copies.NAME)))
-        return list(map(definition_copies.parse_copy, texts))
+        folder, _, name = DEFINITION_COPY.path.rpartition("/")
+        texts = self._read_other_files(folder, re.compile(re.escape(name)))
+        return list(filter(None, (DEFINITION_COPY.load(text, definition_copies.NodeCopy) for text in texts)))
 
     def _read_other_files(self, folder: str, names: re.Pattern[str]) -> Iterator[bytes]:
         calls = [functools.partial(_read_files_at, self._host, uri, folder, names) for uri in self._uris.values()]

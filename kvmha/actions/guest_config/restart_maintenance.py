@@ -13,6 +13,7 @@ from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.files import CLUSTER_LOCKS
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import editor, node_status
 from kvmha.tools.systemd import systemctl
@@ -117,7 +118,7 @@ def end_if_orphaned(
     owner = status.node(mark.partition(" ")[0])
     if owner is None or not status.is_quorate:
         return owner is None
-    if owner.is_online and lock.is_held_on(access, owner.name, f"{lock.FOLDER}/{SETUP_LOCK}"):
+    if owner.is_online and lock.is_held_on(access, owner.name, f"{CLUSTER_LOCKS.path}/{SETUP_LOCK}"):
         return False
     if not is_on(live):
         _end(access, mark)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from kvmha.alert import frozen_guest
 from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
+from kvmha.store.files import FREEZE_LOCKS
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.backup import GuestBackup, thaw_later_argv
@@ -18,8 +19,6 @@ if TYPE_CHECKING:
 
 FREEZE_LIMIT = 4
 """Seconds after which a guest's file systems are let go whatever happens; that takes up to one more."""
-
-FREEZE_LOCKS = "/run/kvmha/freeze"
 
 LOCK_TIMEOUT_S = 30.0
 SYSTEMD_TIMEOUT_S = 10.0
@@ -66,7 +65,7 @@ class FrozenGuest:
 
     def __enter__(self) -> None:
         # A backup and a snapshot may be due at the same time, and one would thaw what the other has frozen.
-        self._lock = self._host.lock(f"{FREEZE_LOCKS}/{self._guest.uuid}", timeout=LOCK_TIMEOUT_S)
+        self._lock = self._host.lock(f"{FREEZE_LOCKS.path}/{self._guest.uuid}", timeout=LOCK_TIMEOUT_S)
         self._since = self._host.now()
         self._timer = self._host.start(*_thaw_argv(self._uri, self._guest, FREEZE_LIMIT), log="/dev/null")
         with contextlib.suppress(LibvirtError):

@@ -7,19 +7,19 @@ from collections.abc import Collection
 
 from kvmha.actions.guest_data import snapshot_volumes
 from kvmha.host import CommandMissing, Host
+from kvmha.store.files import SNAPSHOT_RECORDS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
 
 BLOCK = "kvmha-removed-snapshots"
 """Has a property for each such node, with the ids."""
 
-RECORDS = "/var/lib/kvmha/snapshots"
-"""Has a folder for each guest, with what each snapshot has beside its disks (features/snapshots/snapshot_records)."""
-
 
 def remove_record(host: Host, snapshot_id: str) -> None:
     """Remove this node's record of a snapshot, of whichever guest. Raises OSError."""
-    for path in (f"{RECORDS}/{folder}/{snapshot_id}.tar.gz" for folder in host.list_names(RECORDS)):
+    for path in (
+        f"{SNAPSHOT_RECORDS.path}/{folder}/{snapshot_id}.tar.gz" for folder in host.list_names(SNAPSHOT_RECORDS.path)
+    ):
         if host.exists(path):
             host.remove(path)
 

@@ -16,10 +16,9 @@ from kvmha.host import Host
 from kvmha.record import Record, plain
 from kvmha.remedy import about, advise
 from kvmha.store.decoding import from_plain
+from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
-
-FOLDER = "/var/lib/kvmha/images"
 
 BLOCK = "kvmha-images"
 PREFIX = "kvmha-image-"
@@ -60,13 +59,13 @@ class Image(Record):
     @property
     def path(self) -> str:
         """Where each node has it."""
-        return f"{FOLDER}/{self.file}"
+        return f"{IMAGE_FILES.path}/{self.file}"
 
 
 def name_image(path: str) -> str:
     """Return the name of the image that has this path; empty for any other file."""
     match = FILE.fullmatch(os.path.basename(path))
-    return match[1] if match and os.path.dirname(path) == FOLDER else ""
+    return match[1] if match and os.path.dirname(path) == IMAGE_FILES.path else ""
 
 
 def read(live: Cib) -> dict[str, Image]:

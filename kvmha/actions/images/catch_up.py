@@ -15,6 +15,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
+from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Document, own_properties
 from kvmha.tools.systemd import background, systemctl
@@ -75,7 +76,7 @@ def tidy_up(host: Host, say: Say) -> None:
         with contextlib.suppress(HeldError), own_copies.hold(host, name):
             say(f"{name}: deleting the incomplete copy that an interrupted command has left")
     for file in _list_removed(host, query_cluster(host), here):
-        path = f"{catalog.FOLDER}/{file}"
+        path = f"{IMAGE_FILES.path}/{file}"
         # Who adds an image holds it until it is listed.
         with contextlib.suppress(HeldError), own_copies.hold(host, catalog.name_image(path)):
             if file in _list_removed(host, live := query_cluster(host), here):
@@ -100,4 +101,4 @@ def _list_removed(host: Host, live: Document, here: str) -> list[str]:
     """Return the files that this node is to delete, but those that a guest still has."""
     files = set(filter(catalog.FILE.fullmatch, own_properties.read_notes(live.records, catalog.REMOVED, here)))
     unused = files - node_copies.read_own(host, live.records).users.keys() if files else ()
-    return [file for file in sorted(unused) if not inventory.list_defined(f"{catalog.FOLDER}/{file}", live.root)]
+    return [file for file in sorted(unused) if not inventory.list_defined(f"{IMAGE_FILES.path}/{file}", live.root)]

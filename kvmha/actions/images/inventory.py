@@ -13,6 +13,7 @@ from kvmha.actions.images.node_copies import NodeImages
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record, plain
+from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker.cib import Cib, Element
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -66,7 +67,7 @@ def list_images(host: Host) -> Listing:
 def list_unlisted(host: Host, live: Cib) -> list[str]:
     """Return the paths of this node's copies that the cluster does not list."""
     files = own_copies.list_sizes(host).keys() - {image.file for image in catalog.read(live).values()}
-    return [f"{catalog.FOLDER}/{file}" for file in sorted(files)]
+    return [f"{IMAGE_FILES.path}/{file}" for file in sorted(files)]
 
 
 def list_offline(status: ClusterStatus) -> list[str]:

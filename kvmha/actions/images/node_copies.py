@@ -21,6 +21,7 @@ from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.store.decoding import from_plain
+from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker.cib import Cib
 
 AT_NODE = ("kvmha", "image", "at-node")
@@ -67,7 +68,7 @@ def read_own(host: Host, live: Cib) -> NodeImages:
         for path, guest in definitions.items():
             with contextlib.suppress(FileNotFoundError):
                 text = host.read(path) if path else ""
-                for file in (file for file in sizes if is_named(f"{catalog.FOLDER}/{file}", text)):
+                for file in (file for file in sizes if is_named(f"{IMAGE_FILES.path}/{file}", text)):
                     users.setdefault(file, []).append(guest)
     return NodeImages(
         sizes=sizes,

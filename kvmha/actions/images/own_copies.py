@@ -7,7 +7,7 @@ import hashlib
 import os
 from collections.abc import Callable, Iterable, Iterator
 
-from kvmha.actions.images.catalog import FILE, FOLDER, ISO, NAME, Image
+from kvmha.actions.images.catalog import FILE, ISO, NAME, Image
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import Host
 from kvmha.nodes import lock, own_name
@@ -16,6 +16,7 @@ from kvmha.policy.units import GIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import guest_user
+from kvmha.store.files import CLUSTER_LOCKS, IMAGE_FILES
 
 # The smaller of these stays free: Pacemaker keeps its configuration on the same file system, as a rule.
 RESERVE_BYTES = 2 * GIB
@@ -34,7 +35,7 @@ class Draft(Record):
 
 def query_room(host: Host) -> int:
     """Return the bytes that images may still take on this node."""
-    folder = FOLDER
+    folder = IMAGE_FILES.path
     while not host.exists(folder):
         folder = os.path.dirname(folder)
     space = os.statvfs(folder)
@@ -44,7 +45,7 @@ def query_room(host: Host) -> int:
 
 def no_room_error(name: str, node: str, size: int, room: int) -> UserError:
     """Return the error for an image that does not fit on a node."""
-    sizes = f"needs {format_bytes(size)}, and {node} has {format_bytes(room)} for it in {FOLDER}"
+    sizes = f"needs {format_bytes(size)}, and {node} has {format_bytes(room)} for it in {IMAGE_FILES.path}"
     return UserError(
         about(name, f"the image {sizes}"),
         "free some space there, or remove another image with " + advise("kvmha image remove NAME", blanks=["NAME"]),
@@ -54,26 +55,26 @@ def no_room_error(name: str, node: str, size: int, room: int) -> UserError:
 def list_sizes(host: Host) -> dict[str, int]:
     """Return the bytes of each copy, by the name of its file."""
     sizes = {}
-    for file in filter(FILE.fullmatch, host.list_names(FOLDER)):
+    for file in filter(FILE.fullmatch, IMAGE_FILES.list_entries(host)):
         with contextlib.suppress(FileNotFoundError):
-            sizes[file] = host.size(f"{FOLDER}/{file}")
+            sizes[file] = host.size(f"{IMAGE_FILES.path}/{file}")
     return sizes
 
 
 def list_drafts(host: Host) -> list[str]:
     """Return the names of the images that are being written here, or were when their command died."""
     prefix = os.path.basename(_draft_path(host, ""))
-    names = (file.removeprefix(prefix) for file in host.list_names(FOLDER) if file.startswith(prefix))
+    names = (file.removeprefix(prefix) for file in IMAGE_FILES.list_entries(host) if file.startswith(prefix))
     return list(filter(NAME.fullmatch, names))
 
 
 def _draft_path(host: Host, name: str) -> str:
     # The nodes may share the folder.
-    return f"{FOLDER}/{DRAFT}{own_name(host)}={name}"
+    return f"{IMAGE_FILES.path}/{DRAFT}{own_name(host)}={name}"
 
 
 def _lock_path(name: str) -> str:
-    return f"{lock.FOLDER}/image-{name}"
+    return f"{CLUSTER_LOCKS.path}/image-{name}"
 
 
 def is_free(host: Host, name: str) -> bool:
@@ -104,10 +105,10 @@ def write_draft(host: Host, name: str, chunks: Iterable[bytes], on_bytes: Callab
     size = 0
     try:
         host.remove(path)
-        if not host.exists(FOLDER):
-            os.makedirs(FOLDER, exist_ok=True)
+        if not IMAGE_FILES.exists(host):
+            os.makedirs(IMAGE_FILES.path, exist_ok=True)
             # QEMU's user has to pass, whatever the caller's umask is.
-            os.chmod(FOLDER, 0o755)
+            os.chmod(IMAGE_FILES.path, 0o755)
         with open(path, "xb", opener=lambda file, flags: os.open(file, flags, 0o600)) as draft:
             for chunk in chunks:
                 if len(chunk) > (room := query_room(host)):
@@ -119,7 +120,7 @@ def write_draft(host: Host, name: str, chunks: Iterable[bytes], on_bytes: Callab
             draft.flush()
             os.fsync(draft.fileno())
     except OSError as error:
-        raise cannot_write(f"{name}: {FOLDER} on {own_name(host)}", error) from None
+        raise cannot_write(f"{name}: {IMAGE_FILES.path} on {own_name(host)}", error) from None
     return Draft(path=path, size=size, sha256=digest.hexdigest())
 
 

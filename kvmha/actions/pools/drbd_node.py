@@ -15,6 +15,7 @@ from kvmha.policy.replica import Replica
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.resources.drbd import lasting_file
+from kvmha.store.files import PEER_DATA
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
@@ -30,7 +31,7 @@ SLOW_STEP = "did not terminate within"
 
 FOLDER = "/etc/drbd.d"
 
-STATE_FOLDERS = ("/var/lib/kvmha/drbd", FENCE_MARKS, SPLIT_BRAIN_MARKS)
+STATE_FOLDERS = (PEER_DATA.path, FENCE_MARKS, SPLIT_BRAIN_MARKS)
 """Where the agents keep what they know of a resource, under its name."""
 
 METADATA_TAG = "kvmha-has-metadata"

@@ -23,6 +23,7 @@ from kvmha.policy import byte_ranges
 from kvmha.policy.byte_ranges import Ranges
 from kvmha.policy.pools import PoolDisk
 from kvmha.storage.page_sums import PAGE
+from kvmha.store.files import METADATA_DUMPS
 from kvmha.tools.drbd import generation, metadata_dump
 
 TIMEOUT_S = 600.0
@@ -61,7 +62,7 @@ def _limit_to_used_parts(access: NodeAccess, disk: PoolDisk, new: DrbdNode, sour
 
 def _mark_parts(new: DrbdNode, disk: PoolDisk, metadata: str, size: int, used: Ranges) -> bool:
     """Write a bitmap with these parts, and tell whether drbdmeta reads all of them from it."""
-    script = ("sh", "-c", RESTORE, f"/run/kvmha-metadata-{disk.name}")
+    script = ("sh", "-c", RESTORE, METADATA_DUMPS.path + disk.name)
     restore = metadata_dump.restore_argv(disk.minor, metadata)
     new.host.run(*script, *restore, given=metadata_dump.format_dump(size), timeout=TIMEOUT_S)
     new.host.run(*metadata_dump.mark_argv(metadata), given=metadata_dump.format_marks(size, used), timeout=TIMEOUT_S)

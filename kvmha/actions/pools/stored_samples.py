@@ -15,13 +15,13 @@ from kvmha.policy.pool_state import PoolSample, PoolState
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record, plain
 from kvmha.store.decoding import from_plain
+from kvmha.store.files import POOL_HISTORY
 
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import Pool
     from kvmha.host import Host
 
 LATEST = "/var/lib/kvmha/pools/latest.json"
-HISTORY = "/var/lib/kvmha/pools/history.json"
 
 
 class _Latest(Record):
@@ -48,19 +48,19 @@ def write_latest(host: Host, samples: Iterable[PoolSample]) -> None:
 def read_history(host: Host) -> dict[str, tuple[Point, ...]]:
     """Return how full the pools were, by the keys under which that was written."""
     try:
-        return dict(from_plain(_History, json.loads(host.read(HISTORY))).points)
+        return dict(from_plain(_History, json.loads(host.read(POOL_HISTORY.path))).points)
     except (OSError, ValueError):
         return {}
 
 
 def write_history(host: Host, points: Mapping[str, tuple[Point, ...]]) -> None:
     """Store how full the pools were. Raises OSError."""
-    host.write(HISTORY, json.dumps(plain(_History(points=points)), separators=(",", ":")))
+    host.write(POOL_HISTORY.path, json.dumps(plain(_History(points=points)), separators=(",", ":")))
 
 
 def remove(host: Host) -> None:
     """Forget all pools, which also ends the runs of kvmha-pools.service. Raises OSError."""
-    host.remove(HISTORY)
+    POOL_HISTORY.remove(host)
     host.remove(LATEST)
 
 

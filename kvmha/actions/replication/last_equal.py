@@ -7,25 +7,23 @@ all is well. An old or missing note makes a loss look larger, never smaller.
 from __future__ import annotations
 
 import contextlib
-import json
 
 from kvmha.host import CommandError, Host
 from kvmha.ocf import state_file
+from kvmha.record import Record
 from kvmha.resources.drbd import local_replica, peer_data_store, replica_state
+from kvmha.store.files import LAST_EQUAL
 
-PATH = "/var/lib/kvmha/drbd-equal.json"
 
-FORMAT = 1
+class EqualTimes(Record):
+    """The times by resource and peer, in seconds since the epoch."""
+
+    times: dict[str, dict[str, float]]
 
 
 def read(host: Host) -> dict[str, dict[str, float]]:
-    """Return the times by resource and peer, in seconds since the epoch."""
-    try:
-        stored = json.loads(host.read(PATH))
-        times = stored["times"] if stored["format"] == FORMAT else {}
-        return {name: {peer: float(at) for peer, at in peers.items()} for name, peers in times.items()}
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
-        return {}
+    """Return the noted times."""
+    return (LAST_EQUAL.read(host, EqualTimes) or EqualTimes(times={})).times
 
 
 def note(host: Host) -> None:
@@ -42,4 +40,4 @@ def note(host: Host) -> None:
             connected = {peer.name: now for peer in replica_state.with_peer_names(replica, words).peers if peer.agrees}
             times[replica.resource] = before.get(replica.resource, {}) | connected
         if times != before:
-            host.write(PATH, json.dumps({"format": FORMAT, "times": times}))
+            LAST_EQUAL.write(host, EqualTimes(times=times))

@@ -30,6 +30,7 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.policy.units import MIB
 from kvmha.record import Record
 from kvmha.remedy import about
+from kvmha.store.files import CLUSTER_LOCKS, COPY_SOCKETS
 from kvmha.tools.domain import foreign_definition, proof_definition
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.domain.moved_definition import ANY_NETWORK
@@ -45,10 +46,6 @@ T = TypeVar("T")
 PROOF = "proof"
 TRY = "try"
 REHEARSAL = "rehearsal"
-
-FOLDER = "/run/libvirt/kvmha-"
-"""What the folder of a copy's sockets begins with. AppArmor lets a guest's QEMU open files below /run/libvirt that are
-called as ``plan_copy`` has them, and no others that libvirt does not know as disks (libvirt's virt-aa-helper)."""
 
 LONGEST_NAME = 56
 """The path of a socket has 107 bytes at most."""
@@ -115,7 +112,7 @@ def plan_copy(
         # A copy keeps the emulator, the kernel and the firmware that its definition names.
         definition = foreign_definition.keep_allowed(definition, mapped=(ANY_NETWORK,))[0]
     identity = name_copy(guest, use)
-    folder = FOLDER + identity.uuid[-6:]
+    folder = COPY_SOCKETS.path + identity.uuid[-6:]
     sockets = {target: f"{folder}/{target}.tunnelmigrate.dest.{identity.name}" for target in backup.disks}
     xml = proof_definition.make_definition(
         definition,
@@ -167,7 +164,7 @@ def refuse_no_room(host: Host, copies: Sequence[GuestCopy]) -> None:
 @contextlib.contextmanager
 def hold_copy(host: Host, copy: GuestCopy) -> Iterator[str]:
     """Be the only command of this node that has a copy, and give the path of its lock. Raises UserError."""
-    path = f"{lock.FOLDER}/copy-{copy.identity.uuid}"
+    path = f"{CLUSTER_LOCKS.path}/copy-{copy.identity.uuid}"
     with lock.try_to_hold(host, path, timeout=LOCK_LIMIT) as is_free:
         if not is_free:
             raise UserError(

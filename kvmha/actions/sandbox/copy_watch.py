@@ -16,6 +16,7 @@ from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.guest import GuestIdentity
+from kvmha.store.files import MEMORY_CLAIMS
 from kvmha.tools.linux import capacity
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.pacemaker.cib import move_constraint
@@ -112,9 +113,9 @@ class CopyWatch:
         """Return the ordinary memory of the guests that agents are about to start."""
         host = self._host
         claimed_kib = 0
-        for name in host.list_names(qemu_memory.CLAIMS):
+        for name in MEMORY_CLAIMS.list_entries(host):
             with contextlib.suppress(OSError, KeyError, ValueError):
-                rows = dict(line.split("=", 1) for line in host.read(f"{qemu_memory.CLAIMS}/{name}").splitlines())
+                rows = dict(line.split("=", 1) for line in host.read(f"{MEMORY_CLAIMS.path}/{name}").splitlines())
                 guest = GuestIdentity(name=rows["name"], uuid=rows["uuid"])
                 if host.cmdline(int(rows["pid"])) and not qemu_process.find_processes(host, guest):
                     claimed_kib += int(rows["0"])
@@ -185,7 +186,7 @@ class ProofWatch(CopyWatch):
 
     def _read_claims(self) -> dict[str, float]:
         claims = {}
-        for name in self._host.list_names(qemu_memory.CLAIMS):
+        for name in MEMORY_CLAIMS.list_entries(self._host):
             with contextlib.suppress(OSError):
-                claims[name] = self._host.changed_at(f"{qemu_memory.CLAIMS}/{name}")
+                claims[name] = self._host.changed_at(f"{MEMORY_CLAIMS.path}/{name}")
         return claims

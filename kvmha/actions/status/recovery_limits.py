@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-
 from kvmha import alert, dates
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import outage_history
@@ -15,12 +13,10 @@ from kvmha.policy.formats import format_seconds
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.recovery_objectives import LastVerdict, MeasuredRecovery, RecoveryObjective
 from kvmha.store.decoding import from_plain
+from kvmha.store.files import PREDICTIONS
 from kvmha.tools.pacemaker import cib
 
 ALERT_TIMEOUT_S = 30.0
-
-PREDICTIONS_FILE = "/var/lib/kvmha/rto.json"
-"""The predictions at the last alerts."""
 
 STORED_FIELDS = ("foretold_s", "verdict", "at")
 """The fields of LastVerdict in the order of each guest's list in that file."""
@@ -44,7 +40,7 @@ def compare_with_limits(
 def find_alerts(host: Host, entries: tuple[RecoveryObjective, ...]) -> list[Alert]:
     """Return an alert for each limit that is broken since the last alerts; without saved predictions, for all."""
     last_change = _describe_last_change(host)
-    newly_broken = recovery_objectives.find_newly_broken(entries, _read_predictions(host))
+    newly_broken = recovery_objectives.find_newly_broken(entries, PREDICTIONS.read(host, _decode_predictions) or {})
     return [_limit_alert(entry, before, last_change) for entry, before in newly_broken]
 
 
@@ -54,15 +50,11 @@ def send_alerts(host: Host, entries: tuple[RecoveryObjective, ...]) -> None:
         alert.send(host, limit_alert, seconds=ALERT_TIMEOUT_S)
     now = host.wall_clock()
     predictions = {entry.guest: [entry.foretold_s, entry.verdict, now] for entry in entries}
-    host.write(PREDICTIONS_FILE, json.dumps(predictions), mode=0o600)
+    PREDICTIONS.write(host, predictions)
 
 
-def _read_predictions(host: Host) -> dict[str, LastVerdict]:
-    try:
-        saved = json.loads(host.read(PREDICTIONS_FILE))
-        return {guest: from_plain(LastVerdict, dict(zip(STORED_FIELDS, values))) for guest, values in saved.items()}
-    except (OSError, ValueError, TypeError, AttributeError):
-        return {}
+def _decode_predictions(saved: dict[str, list[object]]) -> dict[str, LastVerdict]:
+    return {guest: from_plain(LastVerdict, dict(zip(STORED_FIELDS, values))) for guest, values in saved.items()}
 
 
 def _describe_last_change(host: Host) -> str:

@@ -14,16 +14,17 @@ from kvmha.policy.protection import UNKNOWN, ProtectionPoint, ProtectionStatus
 from kvmha.policy.site import SiteSettings
 from kvmha.policy.site_status import SiteStatus
 from kvmha.policy.site_switch import Watch
+from kvmha.store.files import SITE_YAML
 from kvmha.tools.pacemaker import absences, cib, crm_mon
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
-NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {site_yaml.PATH})"
+NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {SITE_YAML.path})"
 
 
 def gather_site(host: Host) -> SiteStatus:
     """Return the status of this site, be it a single machine, a standby or the guests' home. Raises UserError."""
-    if host.exists(site_yaml.PATH):
+    if SITE_YAML.exists(host):
         return read_machine(host)
     try:
         document = cib.query_document(host, timeout=cluster_source.QUERY_TIMEOUT_S)
@@ -33,7 +34,7 @@ def gather_site(host: Host) -> SiteStatus:
             raise UserError(problems[0] if described is None and problems else NOT_SET_UP)
         seen = crm_mon.query(host, timeout=cluster_source.QUERY_TIMEOUT_S) if described.site.standby else None
     except CommandError as error:
-        raise no_answer_error(error, f"run it on a node; a single machine needs {site_yaml.PATH}") from None
+        raise no_answer_error(error, f"run it on a node; a single machine needs {SITE_YAML.path}") from None
     resources = seen.resources if seen else ()
     running = (resource.name for resource in resources if resource.nodes)
     return _judge_cluster(described.site, document, running, host.wall_clock(), site_state.read_watch(host))

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from kvmha import dates
 from kvmha.actions.status import second_site
 from kvmha.actions.status.cluster_status import LIVE_CLUSTER, gather_status
-from kvmha.cluster.description import site_yaml
 from kvmha.cluster.downtime import drill_store, outage_history
 from kvmha.cluster.downtime.drill_records import PASSED, Outcome
 from kvmha.cluster.html import report_file
@@ -29,6 +28,7 @@ from kvmha.policy.run_state import RUNNING
 from kvmha.policy.site_status import SiteStatus
 from kvmha.record import Record
 from kvmha.remedy import advise
+from kvmha.store.files import SITE_YAML
 
 REFRESH_S = 30
 """Seconds until a browser reads the page again."""
@@ -69,7 +69,7 @@ def render_page(host: Host, *, metrics_url: str = "") -> str:
     """Return the page of the running cluster, with the outages and drills that this node knows, and a link to the
     metrics. Asks no other node, and writes nothing. That of a single machine that stands by has only its replicas.
     """
-    if host.exists(site_yaml.PATH):
+    if SITE_YAML.exists(host):
         site = second_site.read_machine(host)
         return render(
             "standby.html.j2",

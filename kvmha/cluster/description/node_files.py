@@ -13,6 +13,7 @@ from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
 from kvmha.cluster.description.fields import ClusterDescription, DrbdResource
 from kvmha.cluster.description.host_network import is_ups_server
 from kvmha.record import Record
+from kvmha.store.files import FIREWALL_RULES
 from kvmha.tools import nut
 
 SYSTEMD = "/etc/systemd"
@@ -138,7 +139,7 @@ def _network_files(description: ClusterDescription) -> Iterator[NodeFile]:
     yield _same_named_file("sysctl/60-kvmha.conf", path, after=(("load_sysctl", path),))
     if description.hosts.firewall:
         unit = "kvmha-firewall.service"
-        table = "/etc/kvmha/kvmha.nft"
+        table = FIREWALL_RULES.path
         yield _same_named_file("nftables/kvmha.nft", table, after=(("nft", "--file", table),))
         after = (RELOAD_UNITS, ("systemctl", "enable", "--now", unit))
         yield _same_named_file(f"nftables/{unit}", f"{SYSTEMD}/system/{unit}", after=after)

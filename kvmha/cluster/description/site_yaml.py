@@ -11,8 +11,7 @@ from kvmha.cluster.description.yaml_reader import Field, Mistake, Reader, build_
 from kvmha.host import Host
 from kvmha.policy.site import SiteSettings
 from kvmha.record import Record
-
-PATH = "/etc/kvmha/site.yaml"
+from kvmha.store.files import SITE_YAML
 
 FIELDS = (
     Field(name="name", parse=parsers.cluster_name, required=True, help="This site's name.", expects=CLUSTER_NAME),
@@ -28,7 +27,7 @@ class MachineDescription(Record):
     site: SiteSettings
 
 
-def read(host: Host, path: str = PATH) -> MachineDescription:
+def read(host: Host, path: str = SITE_YAML.path) -> MachineDescription:
     """Read the file. Raises DescriptionError, and UserError if it cannot be read."""
 
     def read_nodes(root: yaml.Node | None) -> MachineDescription:

@@ -6,7 +6,6 @@ record without a runner tells what to revert.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from typing import Any, Final, Literal
 
@@ -18,11 +17,7 @@ from kvmha.nodes import lock
 from kvmha.record import plain
 from kvmha.remedy import about, advise
 from kvmha.store.decoding import WrongJson, from_plain
-
-FOLDER = "/var/lib/kvmha/drills"
-
-UNFINISHED_MARKER = "/var/lib/kvmha/drill-under-way"
-"""There for as long as a fault is not reverted: systemd then starts a process that waits for the runner's death."""
+from kvmha.store.files import DRILL_RECORDS, DRILL_UNDER_WAY
 
 ENVIRONMENT_MARK = "KVMHA_DRILL"
 """In the environment of the commands of ours that a drill starts: its id. They outlive their runner."""
@@ -36,8 +31,6 @@ UNDONE: Final = "undone"
 OVER: Final = "over"
 
 UNFINISHED: tuple[DrillStep, ...] = (STRIKING, STRUCK)
-
-MAX_DRILLS = 500
 
 JOURNALS = "journals"
 """The journals of all nodes, beside a drill's own file: what is read by people alone would make that too big."""
@@ -53,17 +46,17 @@ def new_id(host: Host, drill: str) -> str:
 
 def file_path(drill_id: str, suffix: str = "json") -> str:
     """Return where a drill's file is, or its report."""
-    return f"{FOLDER}/{drill_id}.{suffix}"
+    return f"{DRILL_RECORDS.path}/{drill_id}.{suffix}"
 
 
 def record_step(host: Host, drill_id: str, state: DrillStep, order: DrillOrder, *, pid: int = 0) -> None:
     """Record a drill's progress durably. Raises OSError: a drill that cannot be recorded is not run."""
     values = {"id": drill_id, "state": state, "at": host.wall_clock(), "pid": pid, "order": plain(order)}
     if state in UNFINISHED:
-        host.write(UNFINISHED_MARKER, f"{drill_id}\n")
-    host.write(file_path(drill_id), json.dumps(values), mode=0o600)
+        DRILL_UNDER_WAY.write_text(host, f"{drill_id}\n")
+    DRILL_RECORDS.entry(drill_id).write(host, values)
     if state not in UNFINISHED:
-        host.remove(UNFINISHED_MARKER)
+        DRILL_UNDER_WAY.remove(host)
 
 
 def log_event(drill_id: str, order: DrillOrder, text: str) -> None:
@@ -80,38 +73,34 @@ def record_outcome(host: Host, outcome: Outcome) -> None:
         "id": outcome.id,
         "order": plain(outcome.order),
     }
-    host.write(file_path(outcome.id), json.dumps({**values, "outcome": plain(outcome)}), mode=0o600)
-    for old in list_ids(host)[:-MAX_DRILLS]:
-        for suffix in ("json", *REPORT_SUFFIXES):
-            host.remove(file_path(old, suffix))
+    DRILL_RECORDS.entry(outcome.id).write(host, {**values, "outcome": outcome})
+    DRILL_RECORDS.prune(host, *(f".{suffix}" for suffix in REPORT_SUFFIXES))
 
 
 def record_reverted(host: Host, record: dict[str, Any]) -> None:
     """Record that a drill was reverted after its runner had left it; ``record`` is its file."""
     state = OVER if "outcome" in record else UNDONE
-    host.write(file_path(record["id"]), json.dumps({**record, "state": state}), mode=0o600)
+    DRILL_RECORDS.entry(record["id"]).write(host, {**record, "state": state})
     if not find_unfinished(host):
-        host.remove(UNFINISHED_MARKER)
+        DRILL_UNDER_WAY.remove(host)
 
 
 def list_ids(host: Host) -> list[str]:
     """Return the ids of all drills, the oldest first."""
-    return [name[: -len(".json")] for name in host.list_names(FOLDER) if name.endswith(".json")]
+    return DRILL_RECORDS.list_entries(host)
 
 
 def read_record(host: Host, drill_id: str) -> dict[str, Any]:
     """Return a drill's file. Raises UserError."""
+    file = DRILL_RECORDS.entry(drill_id)
     try:
-        record = json.loads(host.read(file_path(drill_id)))
-        if not isinstance(record, dict) or "order" not in record:
-            raise ValueError("not the record of a drill")
-        return record
+        record: dict[str, Any] = file.parse(host.read(file.path), dict)
     except FileNotFoundError:
-        raise UserError(
-            f"no such drill on this node: {drill_id}", advise("kvmha drill history", "lists them")
-        ) from None
-    except ValueError as error:
-        raise UserError(about(file_path(drill_id), f"cannot read: {error}")) from None
+        remedy = advise("kvmha drill history", "lists them")
+        raise UserError(f"no such drill on this node: {drill_id}", remedy) from None
+    if "order" not in record:
+        raise UserError(about(file.path, "damaged: not the record of a drill"))
+    return record
 
 
 def find_runner(host: Host) -> tuple[int, str]:

@@ -7,7 +7,6 @@ time that one failure takes; a drill's outage is left to its report, which knows
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Sequence
 
 from kvmha.cluster.downtime import drill_store
@@ -17,13 +16,11 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy import action_times
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.recovery_objectives import MeasuredRecovery
-from kvmha.record import Record, plain
+from kvmha.record import Record
 from kvmha.store.decoding import WrongJson, from_plain
+from kvmha.store.files import OUTAGES
 from kvmha.tools.systemd import cluster_log
 from kvmha.tools.systemd.cluster_log import ClusterEvent
-
-STORE = "/var/lib/kvmha/outages.json"
-"""The real failures that this node has taken guests over in: the journal forgets them some day."""
 
 FIRST_SPAN_S = 7 * 86_400.0
 """How far back the journal is read the first time."""
@@ -51,6 +48,14 @@ class NodeOutages(Record):
     measured: tuple[MeasuredRecovery, ...] = ()
     drills: tuple[tuple[float, float], ...] = ()
     """Begin and end of the drills that were run from there, in seconds since the epoch."""
+
+
+class StoredOutages(Record):
+    """The real failures that this node has taken guests over in: the journal forgets them some day."""
+
+    until: float = 0.0
+    """How far the journal is read."""
+    outages: tuple[MeasuredRecovery, ...] = ()
 
 
 def read_drill_outages(host: Host) -> NodeOutages:
@@ -85,44 +90,32 @@ def gather_local_outages(host: Host, guests: Iterable[str], *, detection_s: floa
     cannot be read tells nothing.
     """
     drills = read_drill_outages(host)
-    stored, read_until = _read_store(host)
+    stored = OUTAGES.read(host, StoredOutages) or StoredOutages()
     now = host.wall_clock()
     names = tuple(guests)
     try:
         done = host.run(
-            *cluster_log.since_brief_argv(max(read_until, now - FIRST_SPAN_S), names),
+            *cluster_log.since_brief_argv(max(stored.until, now - FIRST_SPAN_S), names),
             timeout=JOURNAL_TIMEOUT_S,
             ok=None,
         )
     except CommandError:
-        return drills.replace(measured=(*drills.measured, *stored))
+        return drills.replace(measured=(*drills.measured, *stored.outages))
     entries = filter(None, map(cluster_log.parse_event, done.out.splitlines()))
     journal_outages = find_outages(entries, names, detection_s=detection_s)
     outages = {
         (outage.guest, round(outage.at)): outage
-        for outage in (*stored, *exclude_drills(journal_outages, drills.drills))
+        for outage in (*stored.outages, *exclude_drills(journal_outages, drills.drills))
     }
     all_known = tuple(sorted(outages.values(), key=lambda outage: outage.at))[-MAX_OUTAGES:]
     # A failure that is under way is read again, as a whole.
-    store = {
-        "until": now - MAX_FAILURE_S - NEW_LOSS_S,
-        "outages": [plain(outage) for outage in all_known],
-    }
-    host.write(STORE, json.dumps(store), mode=0o600)
+    OUTAGES.write(host, StoredOutages(until=now - MAX_FAILURE_S - NEW_LOSS_S, outages=all_known))
     return drills.replace(measured=(*drills.measured, *all_known))
 
 
 def read_local_outages(host: Host) -> tuple[MeasuredRecovery, ...]:
     """Return what this node has already found out: its drills, and its real failures as of the last search for them."""
-    return (*read_drill_outages(host).measured, *_read_store(host)[0])
-
-
-def _read_store(host: Host) -> tuple[tuple[MeasuredRecovery, ...], float]:
-    try:
-        store = json.loads(host.read(STORE))
-        return tuple(from_plain(MeasuredRecovery, outage) for outage in store["outages"]), float(store["until"])
-    except (OSError, ValueError, KeyError, TypeError):
-        return (), 0.0
+    return (*read_drill_outages(host).measured, *(OUTAGES.read(host, StoredOutages) or StoredOutages()).outages)
 
 
 def gather_remote_outages(access: NodeAccess, nodes: Iterable[str]) -> tuple[tuple[NodeOutages, ...], dict[str, str]]:

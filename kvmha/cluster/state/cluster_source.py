@@ -25,6 +25,7 @@ from kvmha.policy.node_facts import GuestDefinition, NodeFacts
 from kvmha.policy.site import SiteSettings, describe_pulled
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.files import CLUSTER_YAML, COLD_START
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
@@ -43,12 +44,6 @@ from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 LIVE = "the running cluster"
 
 QUERY_TIMEOUT_S = 30.0
-
-BOOT_WAIT_FILE = "/run/kvmha/cold-start"
-"""What this node waits for before it starts Pacemaker, in one sentence; there only while it waits."""
-
-DESCRIPTION = "/etc/kvmha/cluster.yaml"
-"""Where a node has the description of its cluster, if an administrator has put it there."""
 
 REMEDY = "run it on a node, or give a saved CIB with --cib"
 """What to do if no cluster answers."""
@@ -215,7 +210,7 @@ def _make_snapshot_reader(
         except corosync_conf.CorosyncConfError as error:
             raise UserError(about(files.corosync_conf or files.cib or corosync_conf.PATH, error)) from None
         _check_voters(snapshot, files.corosync_conf, files.cib)
-        _check_description(snapshot, wanted, files.description or DESCRIPTION)
+        _check_description(snapshot, wanted, files.description or CLUSTER_YAML.path)
         has_device = snapshot.quorum is not None and snapshot.quorum.device is not None
         return snapshot.replace(is_device_alive=is_device_alive()) if has_device else snapshot
 
@@ -226,8 +221,8 @@ def _report_difference(own: ClusterDescription | None, applied: ClusterDescripti
     """Return a message if this node's description differs from the one that was applied last."""
     if own is None or applied is None or stored_description.is_same(own, applied):
         return ()
-    remedy = advise(f"kvmha cluster diff {DESCRIPTION}")
-    return (with_remedy(f"{stored_description.SOURCE}: {DESCRIPTION} on this node differs", remedy),)
+    remedy = advise(f"kvmha cluster diff {CLUSTER_YAML.path}")
+    return (with_remedy(f"{stored_description.SOURCE}: {CLUSTER_YAML.path} on this node differs", remedy),)
 
 
 def gather_live_snapshot(host: Host) -> ClusterSnapshot:
@@ -240,16 +235,17 @@ def gather_live_snapshot(host: Host) -> ClusterSnapshot:
 
 def read_node_description(host: Host, root: Element) -> tuple[ClusterDescription | None, tuple[str, ...]]:
     """Return this node's description of the cluster with that CIB, and why it cannot be used if it cannot."""
-    if not host.exists(DESCRIPTION):
+    if not CLUSTER_YAML.exists(host):
         return None, ()
     try:
-        wanted = description.read(host, DESCRIPTION, is_applied=True)
+        wanted = description.read(host, CLUSTER_YAML.path, is_applied=True)
     except UserError as error:
         return None, (f"{str(error).splitlines()[0]}; the file is ignored",)
     name = next((pair.get("value") for pair in root.iter("nvpair") if pair.get("name") == "cluster-name"), "")
     if name and name != wanted.cluster:
         return None, (
-            f"{DESCRIPTION}: describes the cluster {wanted.cluster}, but this cluster is {name}; the file is ignored",
+            f"{CLUSTER_YAML.path}: describes the cluster {wanted.cluster}, but this cluster is {name}; "
+            "the file is ignored",
         )
     return _with_live_disks(wanted, cib_reader.read_records(root)) if wanted.pools else (wanted, ())
 
@@ -342,7 +338,7 @@ def _query_live_cib(host: Host, remedy: str) -> str:
 def no_cluster_error(host: Host, error: CommandError, remedy: str) -> UserError:
     """Return the error for a CIB that cannot be queried: what this node waits for at its boot, if it does."""
     with contextlib.suppress(OSError):
-        return UserError(host.read(BOOT_WAIT_FILE))
+        return UserError(host.read(COLD_START.path))
     return no_answer_error(error, remedy)
 
 

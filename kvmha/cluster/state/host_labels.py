@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from kvmha import FENCE_MARKS, SPLIT_BRAIN_MARKS
 from kvmha.host import Host
+from kvmha.store.files import PEER_DATA
 from kvmha.tools.linux import security_modules
 from kvmha.tools.linux.security_modules import CLUSTER_PROGRAM, DRBD_PROGRAM, RECORD_TYPES
 
 HANDLERS = "/usr/lib/kvmha"
 
-RECORDS = ("/var/lib/kvmha/drbd", FENCE_MARKS, SPLIT_BRAIN_MARKS)
+RECORDS = (PEER_DATA.path, FENCE_MARKS, SPLIT_BRAIN_MARKS)
 
 
 def gather_mislabelled(host: Host) -> tuple[str, ...]:

@@ -7,20 +7,16 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import json
 from collections.abc import Collection, Mapping, Sequence
 
 from kvmha.cluster.state.missing_files import URI
 from kvmha.cluster.state.node_report import query_reports
 from kvmha.host import CommandError, Host
 from kvmha.policy.processors import NodeProcessor
-from kvmha.record import plain
-from kvmha.store.decoding import from_plain
+from kvmha.record import Record
+from kvmha.store.files import PROCESSORS
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.libvirt.processors import ProcessorQueries
-
-PATH = "/var/lib/kvmha/processors.json"
-FORMAT = 1
 
 TIMEOUT_S = 20.0
 """Seconds for a node: a libvirt that has never run asks QEMU for its abilities first."""
@@ -64,13 +60,14 @@ def remember(host: Host, nodes: Sequence[str]) -> None:
     last = read_last(host, nodes)
     if last != _read_file(host):
         with contextlib.suppress(OSError):
-            host.write(PATH, json.dumps({"format": FORMAT, "nodes": {name: plain(last[name]) for name in last}}))
+            PROCESSORS.write(host, Processors(nodes=last))
 
 
-def _read_file(host: Host) -> dict[str, NodeProcessor]:
-    try:
-        values = json.loads(host.read(PATH))
-        nodes = values["nodes"] if values["format"] == FORMAT else {}
-        return {node: from_plain(NodeProcessor, each) for node, each in nodes.items()}
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
-        return {}
+def _read_file(host: Host) -> Mapping[str, NodeProcessor]:
+    return (PROCESSORS.read(host, Processors) or Processors(nodes={})).nodes
+
+
+class Processors(Record):
+    """The last that this node has heard."""
+
+    nodes: Mapping[str, NodeProcessor]

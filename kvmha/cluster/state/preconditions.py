@@ -24,8 +24,7 @@ from kvmha.policy.formats import format_age
 from kvmha.policy.units import HOUR_S
 from kvmha.record import Record
 from kvmha.remedy import about
-
-CONFIGURATION_FILE = "/etc/kvmha/drill.conf"
+from kvmha.store.files import DRILL_CONF
 
 DEFAULT_AGE_H = 24.0
 MAX_AGE_H = 24.0 * 365
@@ -48,11 +47,11 @@ class Preconditions(Record):
 def read_preconditions(host: Host) -> Preconditions:
     """Return the settings of the file, if there is one. Raises UserError: no setting is ignored."""
     try:
-        text = host.read_user_text(CONFIGURATION_FILE)
+        text = host.read_user_text(DRILL_CONF.path)
     except FileNotFoundError:
         return Preconditions()
     except OSError as error:
-        raise UserError(about(CONFIGURATION_FILE, f"cannot read: {error.strerror}")) from error
+        raise UserError(about(DRILL_CONF.path, f"cannot read: {error.strerror}")) from error
     values: dict[str, str] = {}
     for number, line in enumerate(text.splitlines(), 1):
         fields = line.strip().split(None, 1)
@@ -61,13 +60,13 @@ def read_preconditions(host: Host) -> Preconditions:
         name = fields[0].replace("-", "_")
         if name not in ("window", "backup_command", "backup_file", "backup_age") or len(fields) < 2:
             raise UserError(
-                f"{CONFIGURATION_FILE}:{number}: invalid setting: {line.strip()} "
+                f"{DRILL_CONF.path}:{number}: invalid setting: {line.strip()} "
                 "(expected window, backup-command, backup-file or backup-age, and a value)"
             )
         if "\ufffd" in line:
-            raise UserError(f"{CONFIGURATION_FILE}:{number}: not UTF-8 (save the file as UTF-8)")
+            raise UserError(f"{DRILL_CONF.path}:{number}: not UTF-8 (save the file as UTF-8)")
         values[name] = fields[1].strip()
-    return override(Preconditions(), prefix=f"{CONFIGURATION_FILE}: ", **values)
+    return override(Preconditions(), prefix=f"{DRILL_CONF.path}: ", **values)
 
 
 def override(

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import json
-
-from kvmha.errors import UserError, cannot_read
+from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy import site_records
 from kvmha.policy.site import SiteState
 from kvmha.policy.site_switch import WATCH, Watch
 from kvmha.remedy import about
-
-PATH = "/var/lib/kvmha/site/records.json"
+from kvmha.store.files import SITE_RECORDS
 
 
 def read_watch(host: Host) -> Watch | None:
@@ -24,17 +21,8 @@ def read_watch(host: Host) -> Watch | None:
 
 def read_machine_state(host: Host) -> SiteState:
     """Return the records; none if there is no such file yet. Raises UserError if it cannot be read, or is damaged."""
-    try:
-        values = json.loads(host.read_bytes(PATH))
-    except FileNotFoundError:
-        return SiteState()
-    except OSError as error:
-        raise cannot_read(PATH, error) from None
-    except (ValueError, RecursionError) as error:
-        raise UserError(about(PATH, f"damaged: {error}")) from None
-    if not isinstance(values, dict):
-        raise UserError(about(PATH, "damaged: not a JSON object"))
+    values: dict[str, str] = SITE_RECORDS.read(host, dict) or {}
     try:
         return site_records.parse_state(values)
     except ValueError as error:
-        raise UserError(about(PATH, error)) from None
+        raise UserError(about(SITE_RECORDS.path, error)) from None

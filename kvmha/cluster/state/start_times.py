@@ -9,12 +9,12 @@ import contextlib
 import re
 
 from kvmha.host import CommandError, Host
+from kvmha.store.files import START_TIMES
 from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
 ATTRIBUTE = "kvmha-start-times"
-PATH = "/var/lib/kvmha/start-times"
 
 MAX_STARTS = 200
 """The newest ones stay, so those of removed guests go in time."""
@@ -26,16 +26,13 @@ WORD = re.compile(r"([^,]+),([0-9]{1,12}),([0-9]{1,12})")
 
 def publish(host: Host, since_boot: str) -> None:
     """Tell the cluster this node's starts, and keep them beyond a reboot. Raises CommandError."""
-    try:
-        kept = host.read(PATH)
-    except (OSError, ValueError):
-        kept = ""
+    kept = START_TIMES.read_text(host)
     last = {start.resource: start for start in _parse(f"{kept} {since_boot}", "")}
     newest = sorted(last.values(), key=lambda start: start.at)[-MAX_STARTS:]
     text = " ".join(f"{start.resource},{start.at},{start.took_ms}" for start in newest)
     if text != kept.strip():
         with contextlib.suppress(OSError):
-            host.write(PATH, f"{text}\n")
+            START_TIMES.write_text(host, f"{text}\n")
     if text:
         attrd_updater.write(host, ATTRIBUTE, text, timeout=TIMEOUT_S)
 

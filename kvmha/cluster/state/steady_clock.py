@@ -8,17 +8,11 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import json
 
 from kvmha.host import Host
-from kvmha.record import Record, plain
-from kvmha.store.decoding import from_plain
+from kvmha.record import Record
+from kvmha.store.files import CLOCK_JUMPS, CLOCK_NOTED
 from kvmha.tools.pacemaker import node_clocks
-
-FILE = "/var/lib/kvmha/clock.json"
-
-NOTED = "/run/kvmha/clock-noted"
-"""Exists once FILE is of this boot."""
 
 NOTE_S = 1800.0
 """Seconds for which a note is new enough."""
@@ -50,7 +44,7 @@ class ClockNote(Record):
 
 def read_earliest(host: Host, kept_s: float) -> float:
     """Return the time for judging what is kept so long: that of the earliest node, and without the recent jumps."""
-    now = _advance(host, _read(host))
+    now = _advance(host, CLOCK_JUMPS.read(host, ClockNote))
     recent = (jump.seconds for jump in now.jumps if jump.age_s < kept_s)
     behind = (-seconds for seconds in node_clocks.read_differences(host).values())
     return now.at - max((0.0, *itertools.accumulate(recent), *behind))
@@ -58,13 +52,13 @@ def read_earliest(host: Host, kept_s: float) -> float:
 
 def note(host: Host) -> None:
     """Note the clocks, so that a later jump shows, and the last one grows old. A failure only delays deletions."""
-    before = _read(host)
+    before = CLOCK_JUMPS.read(host, ClockNote)
     now = _advance(host, before)
     has_jumped = any(jump.age_s == 0 for jump in now.jumps)
-    if before is None or has_jumped or not host.exists(NOTED) or now.uptime_s - before.uptime_s >= NOTE_S:
+    if before is None or has_jumped or not CLOCK_NOTED.exists(host) or now.uptime_s - before.uptime_s >= NOTE_S:
         with contextlib.suppress(OSError):
-            host.write(FILE, json.dumps(plain(now)))
-            host.write(NOTED, "")
+            CLOCK_JUMPS.write(host, now)
+            CLOCK_NOTED.write_text(host)
 
 
 def _advance(host: Host, before: ClockNote | None) -> ClockNote:
@@ -75,12 +69,6 @@ def _advance(host: Host, before: ClockNote | None) -> ClockNote:
     run_s = now.uptime_s - before.uptime_s if now.uptime_s >= before.uptime_s else now.uptime_s
     jumps = [jump.replace(age_s=jump.age_s + run_s) for jump in before.jumps]
     seconds = now.at - before.at - run_s
-    if not -JUMP_S <= seconds <= (JUMP_S if host.exists(NOTED) else REBOOT_S):
+    if not -JUMP_S <= seconds <= (JUMP_S if CLOCK_NOTED.exists(host) else REBOOT_S):
         jumps.insert(0, Jump(seconds=seconds))
     return now.replace(jumps=tuple(jumps[:MOST_JUMPS]))
-
-
-def _read(host: Host) -> ClockNote | None:
-    with contextlib.suppress(OSError, ValueError):
-        return from_plain(ClockNote, json.loads(host.read(FILE)))
-    return None

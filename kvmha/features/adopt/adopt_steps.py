@@ -13,7 +13,6 @@ the next run, on any node and in either direction, goes on from there.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.cluster.state import guest_processes
@@ -25,12 +24,9 @@ from kvmha.host import CommandError, Host
 from kvmha.record import Record, plain
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.resources.virtual_domain.guest_name import DOUBT
-from kvmha.store.decoding import from_plain
+from kvmha.store.files import ORIGINALS
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import node_status
-
-STATE_FOLDER = "/var/lib/kvmha/adopt"
-"""What resources were before their adoption: one file each, on the node where it was begun."""
 
 IDLE_TIMEOUT_S = 300.0
 """Seconds that the cluster may take to finish what it is doing."""
@@ -47,7 +43,7 @@ class AdoptError(Exception):
 
 
 class Original(Record):
-    """A resource before its adoption, as its file in ``STATE_FOLDER`` has it."""
+    """A resource before its adoption, as its file in ``ORIGINALS`` has it."""
 
     resource: str
     agent: str
@@ -91,12 +87,7 @@ def read_original_utilization(host: Host) -> dict[str, Mapping[str, str]]:
 
 
 def _read_state_files(host: Host) -> Iterator[Original]:
-    for name in host.list_names(STATE_FOLDER):
-        try:
-            yield from_plain(Original, json.loads(host.read(f"{STATE_FOLDER}/{name}")))
-        except (OSError, ValueError):
-            # The draft of an interrupted write, or somebody else's file.
-            continue
+    return filter(None, (ORIGINALS.entry(name).read(host, Original) for name in ORIGINALS.list_entries(host)))
 
 
 class Adoption:
@@ -184,7 +175,6 @@ class Adoption:
     def _save_originals(self) -> None:
         """Save agent and parameters of each resource for the way back; what an earlier run saved stays."""
         for swap in self._plan.swaps:
-            path = f"{STATE_FOLDER}/{swap.resource}.json"
             if self._plan.direction == adopt_plan.TO_KVMHA and not swap.is_done:
                 values: dict[str, object] = {
                     "resource": swap.resource,
@@ -193,7 +183,7 @@ class Adoption:
                 }
                 if swap.is_guest:
                     values["utilization"] = dict(swap.old_utilization)
-                self._host.write(path, json.dumps(values, indent=1, sort_keys=True) + "\n", mode=0o600)
+                ORIGINALS.entry(swap.resource).write(self._host, values)
 
     def _probe_again(self, agents: Mapping[str, str]) -> None:
         """Have the cluster probe everything again, and wait until these agents have answered on every node."""

@@ -28,6 +28,7 @@ from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
 from kvmha.remedy import about, advise
+from kvmha.store.files import FIREWALL_RULES
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
@@ -36,8 +37,6 @@ from kvmha.tools.pacemaker.cib import difference as differences
 SOURCE = "cluster.yaml"
 
 HEAD = "# Written from the running cluster by kvmha cluster describe.\n"
-
-FIREWALL = "/etc/kvmha/kvmha.nft"
 
 RESOURCE_PLACE = re.compile(r"(drbd|guests|floating_ips|alerts)\[(\d+)\]")
 
@@ -75,7 +74,7 @@ def describe_cluster(host: Host) -> FirstDescription:
             advise("kvmha cluster show", "prints it") + ", with ... in place of passwords",
         )
     frame = {"cluster": facts.ring.cluster, **describe_nodes(host, facts, facts.ring, live)}
-    frame["hosts"] = {} if host.exists(FIREWALL) else {"firewall": False}
+    frame["hosts"] = {} if FIREWALL_RULES.exists(host) else {"firewall": False}
     left_out: dict[str, str] = {}
     while True:
         values = frame | describe_resources(host, live, frame["nodes"], left_out)

@@ -14,13 +14,11 @@ from kvmha.features.apply.root_shell import RootShell
 from kvmha.policy.network_links import normalize_address
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.files import FIREWALL_RULES, JOINING
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import configuration_items
-
-JOIN_MARK = "/var/lib/kvmha/joining"
-"""On a new host, from the first change by kvmha node to the last, to tell it from a member."""
 
 AUTHORITY = "/etc/pki/CA/cacert.pem"
 CERTIFICATE = "/etc/pki/libvirt/servercert.pem"
@@ -37,8 +35,8 @@ cat {corosync_conf.PATH} | tell conf
 dpkg-query --show --showformat='${{Conffiles}}' corosync | tell conffiles
 sha256sum </etc/corosync/authkey | tell key
 head -c 100000 {CIB_COPY} | tell cib
-cat {JOIN_MARK} | tell mark
-head -c 1 /etc/kvmha/kvmha.nft | tell firewall
+cat {JOINING.path} | tell mark
+head -c 1 {FIREWALL_RULES.path} | tell firewall
 for unit in corosync corosync-qdevice firewalld pacemaker pcsd sbd; do
     systemctl --quiet is-active $unit && echo $unit
 done | tell active

@@ -17,6 +17,7 @@ from kvmha.features.apply.host_preparation import HostPreparation, refuse
 from kvmha.nodes import lock
 from kvmha.policy.claims import DRAIN
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.files import DRILL_LOCK
 from kvmha.tools.pacemaker import cib, crm_mon
 
 
@@ -54,7 +55,7 @@ class NewServices:
                 yield with_remedy(
                     f"{name}: not online, and a new quorum device or sbd needs all nodes", advise("kvmha cluster start")
                 )
-            elif lock.is_held_on(shell.access, name, lock.LOCK_FILE):
+            elif lock.is_held_on(shell.access, name, DRILL_LOCK.path):
                 yield f"{name}: a drill or an update runs there (wait for its end)"
         if self._adds_device:
             yield from quorum_device.addition_errors(self._hosts)

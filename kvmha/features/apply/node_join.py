@@ -26,10 +26,11 @@ from kvmha.features.apply.apply_description import ApplyOptions
 from kvmha.features.apply.apply_plan import WantedCluster
 from kvmha.features.apply.cluster_setup import SetupResult
 from kvmha.features.apply.host_preparation import CertificateOptions, HostPreparation, refuse
-from kvmha.features.apply.host_survey import BARE, JOIN_MARK, MEMBER
+from kvmha.features.apply.host_survey import BARE, MEMBER
 from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.files import JOINING
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import cib, crm_mon
@@ -38,7 +39,7 @@ from kvmha.tools.pacemaker.cib import pool_disks
 ADD = "add"
 REPLACE = "replace"
 
-WRITE_MARK = f'mkdir -p "$(dirname {JOIN_MARK})" && echo "$1" >{JOIN_MARK} && sync {JOIN_MARK}'
+WRITE_MARK = f'mkdir -p "$(dirname {JOINING.path})" && echo "$1" >{JOINING.path} && sync {JOINING.path}'
 
 # Keys, passwords of fence devices and backups, recipients of alerts. The firewall's table comes from node.sh.
 PACK_CLUSTER_FILES = """\
@@ -145,7 +146,7 @@ class NodeJoin:
                     "online)"
                 )
             else:
-                self._shell.run(node, f"rm -f {JOIN_MARK}")
+                self._shell.run(node, f"rm -f {JOINING.path}")
         if any(each.name == node and each.is_standby and not each.is_pending for each in self._status.nodes):
             hosts.options.warn(
                 with_remedy(f"{node}: in standby, as the old host was", "run " + advise(f"kvmha undrain {node}"))

@@ -31,13 +31,11 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
 from kvmha.storage import layers
+from kvmha.store.files import LAST_BACKUPS
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.definitions import Definitions, KeptDomain
 from kvmha.tools.qemu import qemu_process
-
-FOLDER = "/var/lib/kvmha/last-backups"
-"""By UUID, the id of a domain's last backup, and words for its disks as they were when it had ended."""
 
 SHUTDOWN_LIMIT_S = 300.0
 """As libvirt-guests waits."""
@@ -171,7 +169,7 @@ class _DomainBackup:
                 self._definitions.disable_autostart(identity.name)
                 GuestBackup(host, URI, lambda: CALL_LIMIT_S).destroy(identity, CALL_LIMIT_S)
             leaving.forget()
-        host.write(f"{FOLDER}/{identity.uuid}", self._describe(backup))
+        LAST_BACKUPS.entry(identity.uuid).write_text(host, self._describe(backup))
         return backup
 
     def _is_active(self) -> bool:
@@ -187,9 +185,8 @@ class _DomainBackup:
         return " ".join((backup.id, *words)) if all(words) else ""
 
     def _find_unchanged(self) -> Backup | None:
-        try:
-            text = self._host.read(f"{FOLDER}/{self._identity.uuid}")
-        except OSError:
+        text = LAST_BACKUPS.entry(self._identity.uuid).read_text(self._host)
+        if not text:
             return None
         backups = (each for each in find_backups(self._restic, self._name) if each.id == text.partition(" ")[0])
         return next((backup for backup in backups if text == self._describe(backup)), None)

@@ -22,12 +22,11 @@ from kvmha.policy.backup_records import UpkeepRecord
 from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
+from kvmha.store.files import UPKEEP_LOCK
 from kvmha.tools.restic import RepositoryDamagedError, RepositoryMissingError, Restic
 
 if TYPE_CHECKING:
     from kvmha.record import FieldOf
-
-LOCK = "/run/kvmha/backup-upkeep.lock"
 
 LOOK_INTERVAL_S = 300.0
 """How often backups that are due are made during a copy or a verification, as kvmha-backup.timer would."""
@@ -180,13 +179,13 @@ def maintain_repositories(host: Host, meanwhile: Callable[[], object] = lambda: 
 
     ``meanwhile`` is called every few minutes while backups can be made.
     """
-    with lock.try_to_hold(host, LOCK) as is_free:
+    with lock.try_to_hold(host, UPKEEP_LOCK.path) as is_free:
         return tuple(Maintenance(host).run(_every(host, LOOK_INTERVAL_S, meanwhile))) if is_free else ()
 
 
 def describe_due_tasks(host: Host) -> list[str]:
     """Return a line for each task that ``maintain_repositories`` would do now; change nothing."""
-    with lock.try_to_hold(host, LOCK) as is_free:
+    with lock.try_to_hold(host, UPKEEP_LOCK.path) as is_free:
         tasks = Maintenance(host).plan() if is_free else ()
     return [f"{address}: {words}" for address, words in tasks]
 

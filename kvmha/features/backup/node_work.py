@@ -12,13 +12,12 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import lock, own_name
 from kvmha.policy.backup_records import RUNNING
 from kvmha.remedy import about, advise
+from kvmha.store.files import BACKUP_LOCK
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import timer_rest
-
-LOCK = "/run/kvmha/backup.lock"
 
 
 @contextlib.contextmanager
@@ -44,7 +43,7 @@ def marked_backup(host: Host, guest: str) -> Iterator[None]:
 @contextlib.contextmanager
 def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None]:
     """Keep this node from other work on backups for as long as the context lasts. Raises UserError if there is some."""
-    with lock.try_to_hold(host, LOCK, timeout=wait_s) as is_free:
+    with lock.try_to_hold(host, BACKUP_LOCK.path, timeout=wait_s) as is_free:
         if not is_free:
             raise UserError(
                 about(subject, "this node has other backup work"),
@@ -56,13 +55,13 @@ def only_work(host: Host, subject: str, *, wait_s: float = 0.0) -> Iterator[None
 
 def is_idle(host: Host) -> bool:
     """Tell whether this node makes no backup."""
-    with lock.try_to_hold(host, LOCK) as is_free:
+    with lock.try_to_hold(host, BACKUP_LOCK.path) as is_free:
         return is_free
 
 
 def end_dead_work(host: Host) -> bool:
     """Tell the same, and if so end the backups whose processes died. Raises CommandError."""
-    with lock.try_to_hold(host, LOCK) as is_free:
+    with lock.try_to_hold(host, BACKUP_LOCK.path) as is_free:
         if is_free:
             _remove_old_marks(host)
         return is_free

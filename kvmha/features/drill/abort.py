@@ -14,6 +14,7 @@ from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
 from kvmha.remedy import advise
+from kvmha.store.files import DRILL_LOCK
 
 TIMEOUT_S = 180.0
 """Seconds for a runner to revert its fault."""
@@ -75,7 +76,7 @@ def plan_abort(host: Host, report: Callable[[str], None]) -> AbortResult:
         report(f"would revert on this node: {name}")
     if lock.is_held(host):
         ended = _find_runner(host)[1]
-        report(f"would end {ended}" if ended else f"would wait up to {TIMEOUT_S:g} s for {lock.LOCK_FILE}")
+        report(f"would end {ended}" if ended else f"would wait up to {TIMEOUT_S:g} s for {DRILL_LOCK.path}")
     return AbortResult(faults=own_faults, ended=ended, reverted=orphaned.describe_orphaned(host, is_confirmed=True))
 
 

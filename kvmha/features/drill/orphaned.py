@@ -19,6 +19,7 @@ from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.formats import format_age
 from kvmha.remedy import advise
+from kvmha.store.files import DRILL_UNDER_WAY
 from kvmha.tools.linux import processes
 
 COMMAND_TIMEOUT_S = 90.0
@@ -99,7 +100,7 @@ def guard_runner(access: NodeAccess) -> Iterator[str]:
     host = access.host
     had_runner = False
     for _ in host.poll(float("inf"), POLL_INTERVAL_S):
-        if not host.exists(drill_store.UNFINISHED_MARKER):
+        if not DRILL_UNDER_WAY.exists(host):
             return
         with lock.try_to_hold(host) as is_free:
             if not is_free:
@@ -109,7 +110,7 @@ def guard_runner(access: NodeAccess) -> Iterator[str]:
                 yield from revert_orphaned(access, is_confirmed=had_runner)
             except TooOld as error:
                 yield str(error)
-        host.remove(drill_store.UNFINISHED_MARKER)
+        DRILL_UNDER_WAY.remove(host)
         return
 
 

@@ -23,12 +23,11 @@ from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import started_domains
+from kvmha.store.files import SCREENS
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.libvirt.consoles import Screens, console_argv
 from kvmha.tools.pacemaker.cib import Document
 from kvmha.tools.qemu import qemu_process
-
-FOLDER = "/run/kvmha/vnc"
 
 # What the guest's node is to do: attach the terminal, pass on the bytes of VNC, or only see that it could.
 SERIAL = "serial"
@@ -194,9 +193,9 @@ def serve_screen(host: Host, name: str, announce: Callable[[str], None], warn: C
             else UserError(relayed_messages.parse_error(done.err.strip()))
         )
     # The path of a socket has 107 bytes at most.
-    path = f"{FOLDER}/{name if len(name) < 80 else os.getpid()}"
-    os.makedirs(FOLDER, mode=0o700, exist_ok=True)
-    lock = host.lock(f"{FOLDER}/.{name}.lock", timeout=0.0)
+    path = f"{SCREENS.path}/{name if len(name) < 80 else os.getpid()}"
+    os.makedirs(SCREENS.path, mode=0o700, exist_ok=True)
+    lock = host.lock(f"{SCREENS.path}/.{name}.lock", timeout=0.0)
     if lock is None:
         raise UserError(
             about(name, f"another command offers its screen on this node (connect to {path}, or end that command)")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 from collections.abc import Iterator
 
@@ -11,12 +10,10 @@ from kvmha.actions.admission.author import find_author
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.formats import format_duration
-from kvmha.record import Record, plain
+from kvmha.record import Record
 from kvmha.remedy import about, advise
-from kvmha.store.decoding import from_plain
-
-FOLDER = "/run/kvmha/consoles"
-FORMAT = 1
+from kvmha.store.file_row import File
+from kvmha.store.files import CONSOLES
 
 REPORT_TAKEN = "KVMHA_REPORT_TAKEN"
 """With this variable set, a TakenError has an exit code of its own: in a terminal, that is all a program can read."""
@@ -38,30 +35,27 @@ class Holder(Record):
     """Tells it from a later process with its number."""
 
 
-def _read_holder(host: Host, path: str) -> Holder | None:
-    try:
-        holder = from_plain(Holder, json.loads(host.read(path)))
-    except (OSError, ValueError):
-        return None
-    return holder if host.cmdline(holder.pid) == holder.argv else None
+def _read_holder(host: Host, file: File) -> Holder | None:
+    holder = file.read(host, Holder)
+    return holder if holder is not None and host.cmdline(holder.pid) == holder.argv else None
 
 
 @contextlib.contextmanager
 def holding(host: Host, name: str, uuid: str, *, takes_over: bool) -> Iterator[None]:
     """Be named as the holder. Raises TakenError if somebody else is, or has become it meanwhile."""
-    path = f"{FOLDER}/{uuid}"
+    file = CONSOLES.entry(uuid)
     remedy = advise(f"kvmha guest console {name} --take-over")
-    if not takes_over and (other := _read_holder(host, path)) is not None:
+    if not takes_over and (other := _read_holder(host, file)) is not None:
         age = format_duration(host.wall_clock() - other.since)
         raise TakenError(about(name, f"{other.user} has had its serial console for {age}"), "take it with " + remedy)
     own = Holder(user=find_author(host).name, pid=os.getpid(), since=host.wall_clock(), argv=host.cmdline(os.getpid()))
     # Neither a full /run nor a user who is not root loses a console for the sake of a name.
     with contextlib.suppress(OSError):
-        host.write(path, json.dumps({"format": FORMAT, **plain(own)}))
+        file.write(host, own)
     try:
         yield
     finally:
-        if (other := _read_holder(host, path)) == own:
-            host.remove(path)
+        if (other := _read_holder(host, file)) == own:
+            file.remove(host)
     if other is not None and other.since > own.since:
         raise TakenError(about(name, f"{other.user} has taken its serial console"), "take it back with " + remedy)

@@ -22,7 +22,7 @@ from kvmha.cluster.description import render
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
-from kvmha.features.guests import FOLDER, first_boot, install_media, installation, installer, new_disk, new_guest
+from kvmha.features.guests import first_boot, install_media, installation, installer, new_disk, new_guest
 from kvmha.features.guests.new_guest import NewGuest
 from kvmha.features.guests.seed import Seed
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
@@ -33,6 +33,7 @@ from kvmha.policy import boot_choice
 from kvmha.policy.boot_choice import Choice, DiskContent
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage, copy_disk
+from kvmha.store.files import GUEST_FILES
 from kvmha.tools import openssl
 from kvmha.tools.domain import boot_order, drives, interfaces, new_machine, parse_identity, sizes
 from kvmha.tools.domain.disks import parse_hard_disks
@@ -158,7 +159,7 @@ class _Creation:
             new_disk.fill(host, disk, new.image, Progress(host, self._report, f"{new.name}: writing").update)
             machine = self._prepare_system(planned, machine)
             # Until it is in the cluster its definition is in a file.
-            path = f"{FOLDER}/{new.name}.new.xml"
+            path = f"{GUEST_FILES.path}/{new.name}.new.xml"
             host.write(path, machine, mode=0o600)
             operation.remedy = "it is made, and " + advise(("kvmha", "guest", "add", path), "adds it")
         finally:

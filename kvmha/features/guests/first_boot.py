@@ -21,13 +21,11 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise
+from kvmha.store.files import SEEDS
 from kvmha.tools.guest_images import xorriso
 from kvmha.tools.libvirt import Libvirt, LibvirtUnreachable, domain_log
 from kvmha.tools.linux import capacity
 from kvmha.tools.qemu import qemu_memory, qemu_process
-
-SEEDS = "/run/kvmha/first-boot"
-"""Where seeds are: in memory, as passwords may be in them."""
 
 POLL_S = 2.0
 
@@ -201,9 +199,9 @@ def combine_user_data(*texts: str) -> str:
 
 def make_seed(host: Host, identity: GuestIdentity, seed: Mapping[str, str]) -> str:
     """Make the ISO image that cloud-init reads, and return its path. Raises CommandError."""
-    path = f"{SEEDS}/{identity.name}.iso"
+    path = f"{SEEDS.path}/{identity.name}.iso"
     files = {**seed, "meta-data": yaml.safe_dump({"instance-id": identity.uuid, "local-hostname": identity.name})}
-    paths = {name: f"{SEEDS}/{identity.name}.{name}" for name in files}
+    paths = {name: f"{SEEDS.path}/{identity.name}.{name}" for name in files}
     try:
         for name, text in files.items():
             host.write(paths[name], text, mode=0o600)

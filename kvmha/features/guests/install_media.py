@@ -17,6 +17,7 @@ from kvmha.features.guests.new_guest import NewGuest
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.linux import mountinfo
@@ -74,7 +75,7 @@ def find_obstacle(store: GuestStore, new: NewGuest, fields: Collection[str]) -> 
     access = NodeAccess(host, safety.own_node(host, store.status))
     for node, answer in node_copies.query(access, store.live.records, safety.list_online(store.status)).items():
         if answer.error or (answer.has_libvirt and answer.room < size):
-            return f"{node}: {answer.error or f'not enough free space in {catalog.FOLDER}'}"
+            return f"{node}: {answer.error or f'not enough free space in {IMAGE_FILES.path}'}"
     return ""
 
 

@@ -25,12 +25,11 @@ from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.interruption import InterruptibleByDefault
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.files import INSTALLATIONS
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.libvirt import guest_events
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
-
-FOLDER = "/run/kvmha/installations"
 
 POLL_S = 0.25
 CLUSTER_POLL_S = 5.0
@@ -54,7 +53,7 @@ class Listeners:
     def start(self, uris: Mapping[str, str], online: Iterable[str]) -> list[str]:
         """Listen to these nodes, and return those that cannot be heard. An installer may end within a second."""
         self._uris = uris
-        self._host.make_private_folder(FOLDER)
+        self._host.make_private_folder(INSTALLATIONS.path)
         self.renew(online)
         for _ in self._host.poll(READY_S, POLL_S / 5):
             if all(self._read(node) for node in self._pids):
@@ -91,7 +90,7 @@ class Listeners:
             self._host.remove(self._path(node))
 
     def _path(self, node: str) -> str:
-        return f"{FOLDER}/{os.getpid()}-{self._domain}-{node}"
+        return f"{INSTALLATIONS.path}/{os.getpid()}-{self._domain}-{node}"
 
     def _read(self, node: str) -> str:
         with contextlib.suppress(FileNotFoundError):

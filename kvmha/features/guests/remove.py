@@ -20,13 +20,14 @@ from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
-from kvmha.features.guests import FOLDER, overview
+from kvmha.features.guests import overview
 from kvmha.host import Host
 from kvmha.policy import firmware_copies, service_check
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.files import GUEST_FILES
 from kvmha.tools.domain import graphics_passwords, parse_identity
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import Element, disk_records, kept_stopped, own_properties, pool_disks, target_role
@@ -165,7 +166,7 @@ def _keep_drbd_exclusions(root: Element, name: str) -> None:
 
 
 def _definition_path(domain: str) -> str:
-    return f"{FOLDER}/{domain}.xml"
+    return f"{GUEST_FILES.path}/{domain}.xml"
 
 
 def _write_definition(host: Host, root: Element, domain: str) -> None:

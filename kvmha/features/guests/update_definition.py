@@ -14,12 +14,13 @@ from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests, query_cluster
 from kvmha.actions.guest_config.machine_fields import OF_LOGIN, join_units, parse_memory, parse_vcpus
 from kvmha.errors import UNCHANGED, UserError
-from kvmha.features.guests import FOLDER, new_login, overview, resize
+from kvmha.features.guests import new_login, overview, resize
 from kvmha.features.guests.overview import GuestOverview
 from kvmha.host import Host
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.files import GUEST_FILES
 from kvmha.tools.domain import addresses, boot_order, differences, editor, sizes
 from kvmha.tools.guest_images import virt_xml
 from kvmha.tools.pacemaker import cib
@@ -177,7 +178,7 @@ def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
         remedy = f"run kvmha guest show {name} --xml > FILE, edit FILE, then repeat this command with FILE"
         raise UserError(f"--dry-run: needs FILE, since the editor's text would be lost ({remedy})")
     # A text that could not be stored is there until somebody removes it.
-    paths = (f"{FOLDER}/{name}.mine{number}.xml" for number in itertools.chain([""], itertools.count(2)))
+    paths = (f"{GUEST_FILES.path}/{name}.mine{number}.xml" for number in itertools.chain([""], itertools.count(2)))
     path = next(path for path in paths if not host.exists(path))
     program = os.environ.get("VISUAL") or os.environ.get("EDITOR") or next(filter(host.which, EDITORS), EDITORS[-1])
     command = _split_command(program)

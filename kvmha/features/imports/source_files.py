@@ -27,6 +27,7 @@ from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import with_remedy
+from kvmha.store.files import IMPORT_SOCKETS
 from kvmha.tools import ssh
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_nbd
@@ -304,7 +305,7 @@ class OtherHost:
 
     def serve_by_qemu(self, path: str) -> dict[str, Any]:
         """Return the options by which QEMU reads a volume through qemu-nbd there, which knows its holes."""
-        there = f"/run/kvmha-import-{os.urandom(6).hex()}"
+        there = f"{IMPORT_SOCKETS.path}{os.urandom(6).hex()}"
         command = self._access.argv(self._address, *qemu_nbd.serve_bytes_argv(path, there))
         return self._serve(lambda socket: ssh.with_socket(command, socket, there))
 

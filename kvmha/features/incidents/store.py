@@ -5,28 +5,25 @@ The coordinator writes a report and gives it to all nodes that are online, so th
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Literal
 
 from kvmha.cluster.downtime.drill_records import Recovery
-from kvmha.errors import UserError
+from kvmha.errors import UserError, cannot_read
 from kvmha.policy.protection import ProtectionPoint
 from kvmha.policy.protection.records import Level
-from kvmha.record import MESSAGE_AS_SAID, Record, plain
-from kvmha.remedy import about, advise
-from kvmha.store.decoding import WrongJson, from_plain
+from kvmha.record import MESSAGE_AS_SAID, Record
+from kvmha.remedy import advise
+from kvmha.store.file_row import File
+from kvmha.store.files import INCIDENTS, SPARE_INCIDENTS
 
 if TYPE_CHECKING:
     from kvmha.host import Host
 
-FOLDERS = ("/var/lib/kvmha/incidents", "/run/kvmha/incidents")
+FOLDERS = (INCIDENTS, SPARE_INCIDENTS)
 """The second one is in memory: it is used where nothing can be written to the first, as on a full disk."""
 
-RECORD = ".json"
 PAGE = ".html"
-
-MAX_REPORTS = 200
 
 
 class IncidentMoment(Record):
@@ -74,64 +71,44 @@ class Incident(Record):
 
 def parse_incident(text: str) -> Incident:
     """Return a report from its JSON; fields of a later version are ignored. Raises ValueError."""
-    try:
-        return from_plain(Incident, json.loads(text))
-    except WrongJson as error:
-        raise ValueError(f"not a report of an incident: {error}") from None
+    return INCIDENTS.parse(text, Incident, subject="the report of an incident")
 
 
 def write_incident(host: Host, incident: Incident, page: str) -> str:
     """Write a report, and remove the oldest ones; return the path of its page. Raises OSError if no folder takes it."""
     for folder in FOLDERS:
-        path = f"{folder}/{incident.id}"
+        path = f"{folder.path}/{incident.id}{PAGE}"
         try:
-            host.write(f"{path}{PAGE}", page, mode=0o600)
-            host.write(f"{path}{RECORD}", json.dumps(plain(incident)), mode=0o600)
+            host.write(path, page, mode=0o600)
+            folder.entry(incident.id).write(host, incident)
         except OSError:
             if folder == FOLDERS[-1]:
                 raise
             continue
-        _remove_oldest(host, folder)
+        folder.prune(host, PAGE)
         break
-    return f"{path}{PAGE}"
+    return path
 
 
-def _remove_oldest(host: Host, folder: str) -> None:
-    names = [name for name in host.list_names(folder) if name.endswith(RECORD)]
-    for name in names[:-MAX_REPORTS]:
-        for suffix in (RECORD, PAGE):
-            host.remove(f"{folder}/{name[: -len(RECORD)]}{suffix}")
-
-
-def list_paths(host: Host) -> dict[str, str]:
-    """Return the path of each report's JSON by the report's id, the oldest first."""
-    paths = {
-        name[: -len(RECORD)]: f"{folder}/{name}"
-        for folder in reversed(FOLDERS)
-        for name in host.list_names(folder)
-        if name.endswith(RECORD)
-    }
-    return dict(sorted(paths.items()))
+def _list_files(host: Host) -> dict[str, File]:
+    files = {name: folder.entry(name) for folder in reversed(FOLDERS) for name in folder.list_entries(host)}
+    return dict(sorted(files.items()))
 
 
 def read_incidents(host: Host) -> Iterator[Incident]:
     """Yield all reports that can be read, the newest first."""
-    for path in reversed(list_paths(host).values()):
-        try:
-            yield parse_incident(host.read(path))
-        except (OSError, ValueError):
-            continue
+    return filter(None, (file.read(host, Incident) for file in reversed(_list_files(host).values())))
 
 
 def read_incident(host: Host, name: str) -> Incident:
     """Return a report by its id, or by as much of its beginning as tells it from others. Raises UserError."""
-    paths = list_paths(host)
-    matching = [name] if name in paths else [known for known in paths if known.startswith(name)]
+    files = _list_files(host)
+    matching = [name] if name in files else [known for known in files if known.startswith(name)]
     if len(matching) != 1:
         problem = f"{len(matching)} incidents begin with {name}" if matching else f"no such incident: {name}"
         raise UserError(problem, advise("kvmha incidents", "lists them"))
-    path = paths[matching[0]]
+    file = files[matching[0]]
     try:
-        return parse_incident(host.read(path))
-    except (OSError, ValueError) as error:
-        raise UserError(about(path, f"cannot read: {error}")) from None
+        return file.parse(host.read(file.path), Incident)
+    except OSError as error:
+        raise cannot_read(file.path, error) from None

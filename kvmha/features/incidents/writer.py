@@ -26,6 +26,7 @@ from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import WELL
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.files import INCIDENTS_LOCK
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -55,8 +56,6 @@ SHARED_S = 7 * 86_400.0
 """How long a node that was away is given a report that it has missed."""
 ALERT_TIMEOUT_S = 60.0
 
-LOCK = "/run/kvmha/incidents.lock"
-
 SAVED_INPUTS = "/var/lib/pacemaker/pengine"
 """Where Pacemaker's scheduler saves the cluster as it was at each decision."""
 
@@ -72,7 +71,7 @@ def write_due_reports(host: Host) -> tuple[Incident, ...]:
     Waits until nothing is left to report. Raises CommandError, UserError if the cluster does not answer.
     """
     written: list[Incident] = []
-    lock = host.lock(LOCK, timeout=0.0)
+    lock = host.lock(INCIDENTS_LOCK.path, timeout=0.0)
     deadline = host.now() + MAX_WAIT_S
     while lock is not None:
         status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)

@@ -11,7 +11,6 @@ import sys
 from collections.abc import Callable, Mapping
 
 import kvmha
-from kvmha.cluster.description import site_yaml
 from kvmha.errors import UserError
 from kvmha.features.metrics import cluster_collectors, site_collector, ups_collector
 from kvmha.features.metrics.cluster_collectors import PacemakerCollector
@@ -21,6 +20,7 @@ from kvmha.features.metrics.samples import Samples
 from kvmha.features.metrics.shared_answer import SharedAnswer
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
+from kvmha.store.files import SITE_YAML
 from kvmha.tools.libvirt import LibvirtError, import_binding
 
 Collector = Callable[[Host, Samples], None]
@@ -46,7 +46,7 @@ def make_collectors(host: Host, libvirt: str = "auto") -> dict[str, Collector]:
     except LibvirtError:
         # The collector says so.
         pass
-    if host.exists(site_yaml.PATH):
+    if SITE_YAML.exists(host):
         # A single machine that stands by has no cluster, whose silence would be a fault.
         return {"libvirt": by_choice[libvirt], "protection": site_collector.collect_machine}
     return {

@@ -14,6 +14,7 @@ from kvmha.policy.migration_prediction import RESULTS
 from kvmha.policy.recovery_objectives import MeasuredRecovery
 from kvmha.resources.virtual_domain import migration_checks, migration_totals, started_domains
 from kvmha.resources.virtual_domain.migration_totals import MigrationTotals
+from kvmha.store.files import OUTAGES
 from kvmha.tools.libvirt import STATES, LibvirtSilent
 from kvmha.tools.libvirt.statistics import DomainStatistics, StatisticsReader
 from kvmha.tools.linux import proc_net
@@ -152,7 +153,7 @@ class HistoryCollector:
 
     def outages(self, host: Host) -> tuple[MeasuredRecovery, ...]:
         """Return the outages that this node knows; the reports of drills are read again only after a change."""
-        paths = [outage_history.STORE, *map(drill_store.file_path, drill_store.list_ids(host))]
+        paths = [OUTAGES.path, *map(drill_store.file_path, drill_store.list_ids(host))]
         drills = tuple((path, host.changed_at(path)) for path in paths if host.exists(path))
         if drills != self._drills:
             self._outages = outage_history.read_local_outages(host)

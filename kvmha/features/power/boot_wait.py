@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable
 
 from kvmha.alert import configuration_version
-from kvmha.cluster.state.cluster_source import BOOT_WAIT_FILE, QUERY_TIMEOUT_S
+from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.features.power.missing_nodes import ClusterNodes
@@ -24,13 +24,14 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
 from kvmha.policy import cold_start
 from kvmha.policy.fencing_proof import ON
+from kvmha.store.files import COLD_START, SHUTDOWN_REQUEST
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_cpgtool
 from kvmha.tools.pacemaker import cluster_report
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 from kvmha.tools.systemd import systemctl
 
-END_FILE = f"{BOOT_WAIT_FILE}.end"
+END_FILE = f"{COLD_START.path}.end"
 """Ends the wait on this node; the other members then see its Pacemaker, and follow."""
 
 POLL_S = 2.0
@@ -70,7 +71,7 @@ def _wait_after_shutdown(host: Host, report: Callable[[str], None]) -> None:
         report(_wait(host, nodes, unseen, report))
     finally:
         unseen.clear()
-        host.remove(BOOT_WAIT_FILE)
+        COLD_START.remove(host)
     # Another node may have ended the wait because the server has just come.
     if mounts := systemctl.list_missing_mounts(host, timeout=QUERY_TIMEOUT_S):
         systemctl.queue_start(host, *mounts, timeout=QUERY_TIMEOUT_S)
@@ -78,10 +79,8 @@ def _wait_after_shutdown(host: Host, report: Callable[[str], None]) -> None:
 
 def follows_shutdown(host: Host) -> bool:
     """Tell whether this node was shut down with its whole cluster, and has had no quorum since."""
-    try:
-        return not shutdown.parse_request(host.read(shutdown.MARK)).drains
-    except (OSError, UserError):
-        return False
+    request = SHUTDOWN_REQUEST.read(host, shutdown.ShutdownRequest)
+    return request is not None and not request.drains
 
 
 def _wait(host: Host, nodes: ClusterNodes, unseen: set[str], report: Callable[[str], None]) -> str:
@@ -113,7 +112,7 @@ def _wait(host: Host, nodes: ClusterNodes, unseen: set[str], report: Callable[[s
             systemctl.queue_start(host, *mounts, timeout=QUERY_TIMEOUT_S)
             mounted_at = host.now()
         message = cold_start.describe_wait(missing, mounts, None if deadline is None else deadline - host.now())
-        host.write(BOOT_WAIT_FILE, message)
+        COLD_START.write_text(host, message)
         awaited = " ".join((*missing, *mounts))
         if awaited != reported:
             report(message)

@@ -8,7 +8,6 @@ Pacemaker, so that no node sees another one vanish.
 from __future__ import annotations
 
 import contextlib
-import json
 import math
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
@@ -25,9 +24,9 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.replica import PRIMARY, Replica
 from kvmha.policy.shutdown import ATTRIBUTE, UpsState, cut_times, reserve_s
-from kvmha.record import plain
 from kvmha.resources.drbd import held_mark, peer_data_store, replica_state
 from kvmha.resources.drbd.held_role import HeldRole
+from kvmha.store.files import SHUTDOWN_REQUEST
 from kvmha.tools import drbd, nut
 from kvmha.tools.corosync import corosync_cpgtool
 from kvmha.tools.pacemaker import cib, node_clocks, promotion_constraints
@@ -164,7 +163,7 @@ class NodeShutdown:
 
     def _write_mark(self) -> None:
         if not self._is_marked:
-            self._host.write(shutdown.MARK, json.dumps(plain(self._request)))
+            SHUTDOWN_REQUEST.write(self._host, self._request)
             self._is_marked = True
 
     def _end_other_work(self) -> None:

@@ -6,7 +6,6 @@ node leads, the command may be called anywhere and any number of times, and its 
 
 from __future__ import annotations
 
-import contextlib
 import json
 import math
 from collections.abc import Callable, Collection
@@ -24,6 +23,7 @@ from kvmha.policy.shutdown import ATTRIBUTE, Wave, can_drain, predict_seconds, s
 from kvmha.record import Record, plain
 from kvmha.remedy import about
 from kvmha.store.decoding import from_plain
+from kvmha.store.files import SHUTDOWN_REQUEST
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
@@ -33,9 +33,6 @@ from kvmha.tools.systemd import systemctl
 
 UNIT = "kvmha-shutdown"
 """The service in which a node shuts down. There is one of a name, which makes a second call harmless."""
-
-MARK = "/var/lib/kvmha/shutdown.json"
-"""The request, from the beginning of a node's shutdown until the hold has gone after its boot."""
 
 QUERY_TIMEOUT_S = 10.0
 
@@ -134,7 +131,7 @@ def _plan_without_cluster(access: NodeAccess, request: ShutdownRequest) -> Shutd
     """Return the plan for a node on which Pacemaker has stopped, perhaps in a shutdown that was killed."""
     host = access.host
     name = _read_cluster_name(access)
-    if not request.is_ups and not host.exists(MARK):
+    if not request.is_ups and not SHUTDOWN_REQUEST.exists(host):
         raise UserError(f"{crm_mon.NO_CLUSTER} (run it as root on a node where the cluster runs)")
     nodes = (access.here,) if request.is_ups else read_node_names(host)
     return ShutdownPlan(
@@ -249,12 +246,10 @@ def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
 
     Without quorum nothing is written: this node's configuration may be older than that of the others, and would win.
     """
-    if not host.exists(MARK):
+    if not SHUTDOWN_REQUEST.exists(host):
         return
-    request = ShutdownRequest()
+    request = SHUTDOWN_REQUEST.read(host, ShutdownRequest) or ShutdownRequest()
     here = NodeAccess(host).here
-    with contextlib.suppress(UserError):
-        request = parse_request(host.read(MARK))
     for _ in host.poll(math.inf, BOOT_INTERVAL_S):
         status = query_status(host)
         member = status.node(here) if status is not None else None
@@ -274,6 +269,6 @@ def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
         except CommandError as error:
             say(f"cannot let the guests start after the shutdown yet, trying again: {error}")
             continue
-        host.remove(MARK)
+        SHUTDOWN_REQUEST.remove(host)
         say("the shutdown is over: the guests may start")
         return

@@ -14,6 +14,7 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.nodes.members import query_members
 from kvmha.storage import left_disks
+from kvmha.store.files import OWN_CIB, SHARED_CIB
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import cib
@@ -22,12 +23,6 @@ from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
-
-SHARED = "/var/lib/kvmha/configurations/shared.xml"
-"""The last configuration that all nodes had."""
-
-OWN = "/var/lib/kvmha/configurations/own.xml"
-"""The last one of this node, while others are away."""
 
 TIMEOUT_S = 20.0
 
@@ -57,30 +52,30 @@ def follow_configuration(context: MigrationContext, say: Callable[[str], None]) 
             _follow_shared(host, live)
     except OSError:
         # The status reports a file system that cannot be written.
-        return not host.exists(OWN)
+        return not OWN_CIB.exists(host)
     return True
 
 
 def _follow_own(host: Host, live: Document) -> None:
-    last = _read(host, OWN) or _read(host, SHARED)
+    last = _read(host, OWN_CIB.path) or _read(host, SHARED_CIB.path)
     if last is None:
-        _write(host, SHARED, live)
+        _write(host, SHARED_CIB.path, live)
     else:
         for mark in _mark_left_disks(host, last, live):
             left_disks.write_beside(host, mark)
-    _write(host, OWN, live)
+    _write(host, OWN_CIB.path, live)
 
 
 def _follow_shared(host: Host, live: Document) -> None:
-    if host.exists(OWN):
+    if OWN_CIB.exists(host):
         marks = left_disks.keep(host)
         definitions = lost_configurations.read_definitions(live).values() if marks else ()
         needed = {mark for stored in definitions for mark in left_disks.select_newer(marks, stored)}
         for mark in marks:
             if mark not in needed:
                 left_disks.remove_beside(host, mark)
-        host.remove(OWN)
-    _write(host, SHARED, live)
+        OWN_CIB.remove(host)
+    _write(host, SHARED_CIB.path, live)
 
 
 def _mark_left_disks(host: Host, last: Document, live: Document) -> list[left_disks.LeftDisk]:
@@ -97,8 +92,8 @@ def _mark_left_disks(host: Host, last: Document, live: Document) -> list[left_di
 
 def _keep_if_lost(context: MigrationContext, live: Document, say: Callable[[str], None]) -> None:
     host = context.host
-    shared = _read(host, SHARED)
-    seen = _read(host, OWN)
+    shared = _read(host, SHARED_CIB.path)
+    seen = _read(host, OWN_CIB.path)
     if shared is None or seen is None or _read_version(live)[0] <= _read_version(seen)[0]:
         return
     own = _find_last_own(host, seen)
@@ -110,7 +105,7 @@ def _keep_if_lost(context: MigrationContext, live: Document, say: Callable[[str]
         sentence = f"{context.here}: its configuration was replaced when it joined, and is kept in {folder}"
         say(sentence)
         alert.tell(host, "configuration-lost", context.here, f"{sentence}; missing now: {summary}")
-    _write(host, OWN, live)
+    _write(host, OWN_CIB.path, live)
 
 
 def _find_last_own(host: Host, seen: Document) -> Document:

@@ -16,9 +16,7 @@ from kvmha.features.migration.migrate import run_migration
 from kvmha.features.migration.supervision import Reporter
 from kvmha.host import Host
 from kvmha.policy.claims import MIGRATE
-
-NOT_BEFORE = "/run/kvmha/watch-stays"
-"""A folder with a file for each guest that could not leave: the time before which it is not tried again."""
+from kvmha.store.files import STAYING_GUESTS
 
 # Seconds until then, after a refusal and after a migration that was begun.
 REFUSED_S = 120.0
@@ -47,7 +45,7 @@ def migrate(host: Host, name: str, targets: list[str], reason: str, gain: str, s
         decision_journal.log_warning(f"{name}: migrates to {target}: {reason}", guests=(name,), target=target)
         result = run_migration(context, guest, plan, Reporter(), compares_performance=False)
         if result.is_well:
-            host.remove(f"{NOT_BEFORE}/{name}")
+            STAYING_GUESTS.entry(name).remove(host)
         say(f"{name}: {result.move.state} ({result.move.reason or f'now on {target}, which has {gain}'})")
         operation.end(0 if result.is_well else 1)
 
@@ -55,11 +53,11 @@ def migrate(host: Host, name: str, targets: list[str], reason: str, gain: str, s
 def is_due(host: Host, name: str) -> bool:
     """Tell whether a guest may be tried."""
     try:
-        return not 0 < float(host.read(f"{NOT_BEFORE}/{name}")) - host.now() <= FAILED_S + 1
-    except (OSError, ValueError):
+        return not 0 < float(STAYING_GUESTS.entry(name).read_text(host)) - host.now() <= FAILED_S + 1
+    except ValueError:
         return True
 
 
 def postpone(host: Host, name: str, seconds: float) -> None:
     """Leave a guest where it is for so long."""
-    host.write(f"{NOT_BEFORE}/{name}", f"{host.now() + seconds:.0f}")
+    STAYING_GUESTS.entry(name).write_text(host, f"{host.now() + seconds:.0f}")

@@ -16,12 +16,11 @@ from kvmha.actions.guest_config.guest_store import read_description
 from kvmha.cluster.description.configuration.resources import FOLLOWER_META, follower_colocation
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
+from kvmha.store.files import PROBES
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT
 from kvmha.tools.pacemaker.cib import Element, Order, applied_digests, editor, guest_order
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
-
-PROBE_FOLDER = "/etc/kvmha/probes/"
 
 RENDERED_PROBE = re.compile(
     r'#!/usr/bin/python3 -IS\n""".*?"""\s+import socket\s+import sys\s+'
@@ -123,7 +122,7 @@ def _plan_probes(context: MigrationContext) -> dict[str, Edit]:
     edits: dict[str, Edit] = {}
     for guest in context.cib.primitives():
         scripts = guest.params.get("monitor_scripts", "").split()
-        path = next((script for script in scripts if script.startswith(PROBE_FOLDER)), "")
+        path = next((script for script in scripts if script.startswith(PROBES.place)), "")
         if not path or not _may_act(context, guest.id) or _is_described(context, guest.id, path):
             continue
         # A later address counts more than the one in the script.

@@ -8,7 +8,6 @@ import shlex
 import sys
 from collections.abc import Callable
 
-from kvmha.cluster.description import site_yaml
 from kvmha.cluster.state.site_state import read_watch
 from kvmha.errors import UserError, describe_error
 from kvmha.features.site import watch
@@ -19,6 +18,7 @@ from kvmha.policy import sent_changes
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site_messages import Reply, Request
 from kvmha.remedy import about, printed_remedies
+from kvmha.store.files import SITE_YAML
 
 ON_DISKS = (messages.CHECK_RETURN, messages.WRITE)
 """What only a node can answer that can write the guest's disks."""
@@ -101,7 +101,7 @@ def _answer(host: Host, request: Request, say: Callable[[str], None]) -> Reply:
             )
         _refuse_stranger(request, standby.name, standby.settings.of or "")
         return answer_watch(standby, request)
-    if host.exists(site_yaml.PATH):
+    if SITE_YAML.exists(host):
         raise UserError(about(host.name(), "is a standby site, and only reports which guests it has taken"))
     # When a node passes on what it has heard, the cluster may not run yet.
     known = read_watch(host) if request.question == messages.TELL else None

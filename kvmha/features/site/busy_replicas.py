@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 
 from kvmha.features.site import rehearsal
 from kvmha.features.site.standby import Standby
-from kvmha.nodes import lock
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.claims import CONTROL
+from kvmha.store.files import CLUSTER_LOCKS
 
 END_PULL = """\
 for found in $(grep -slzx pull /proc/[0-9]*/cmdline); do
@@ -41,5 +41,5 @@ def _end_pull(standby: Standby, guest: str) -> None:
     host = standby.host
     here, nodes = standby.list_nodes()
     for node in nodes:
-        words = ("sh", "-c", END_PULL, f"{lock.FOLDER}/site-{guest}")
+        words = ("sh", "-c", END_PULL, f"{CLUSTER_LOCKS.path}/site-{guest}")
         NodeAccess(host, here).run(node, *words, timeout=LOGIN_TIMEOUT_S, ok=None)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import json
 import os
 import shutil
 from collections.abc import Callable, Mapping
@@ -32,6 +31,7 @@ from kvmha.policy.site import TAKEN, Replica, ReplicaDisk, SiteState, list_disk_
 from kvmha.policy.site_switch import STARTED
 from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise
+from kvmha.store.files import CLUSTER_LOCKS, SITE_RECORDS
 from kvmha.tools.domain.disks import Disk, parse_hard_disks, read_disk
 from kvmha.tools.libvirt.definitions import KeptDomain
 from kvmha.tools.libvirt.start_objects import SECRET
@@ -41,7 +41,7 @@ from kvmha.tools.restic import RepositoryMissingError, Restic
 
 FORMAT = "qcow2"
 
-RECORDS_LOCK = f"{lock.FOLDER}/site"
+RECORDS_LOCK = f"{CLUSTER_LOCKS.path}/site"
 
 TIMEOUT_S = 60.0
 WORK_TIMEOUT_S = 1800.0
@@ -61,11 +61,11 @@ class MachineStandby(Standby):
         with lock.try_to_hold(self.host, RECORDS_LOCK, timeout=TIMEOUT_S) as is_free:
             if not is_free:
                 raise CommandError(
-                    (f"{site_state.PATH}:",), f"another command has held this lock for {TIMEOUT_S:.0f} s"
+                    (f"{SITE_RECORDS.path}:",), f"another command has held this lock for {TIMEOUT_S:.0f} s"
                 )
             records = site_records.format_state(change(self.read_state()))
             running_command.note_change()
-            self.host.write(site_state.PATH, json.dumps(records, indent=2) + "\n")
+            SITE_RECORDS.write(self.host, records)
 
     def list_nodes(self) -> tuple[str, tuple[str, ...]]:
         """Return this machine."""

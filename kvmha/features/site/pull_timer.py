@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.actions.command_frame.frame import Operation
-from kvmha.cluster.description import site_yaml
 from kvmha.errors import UserError
 from kvmha.features.site import double_run, link, pull_alerts, pull_maintenance
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.pull_round import FAILED, LEFT, PullOutcome, PullResult, PullRound
 from kvmha.features.site.standby import Standby
+from kvmha.store.files import SITE_YAML
 
 
 def has_turn(standby: Standby) -> bool:
@@ -23,7 +23,7 @@ def has_turn(standby: Standby) -> bool:
 
 def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
     """Yield what comes of each step; the others go on if the other site is lost. Raises UserError, CommandError."""
-    is_machine = standby.host.exists(site_yaml.PATH)
+    is_machine = SITE_YAML.exists(standby.host)
     if is_machine:
         yield from pull_maintenance.back_up_guests(standby, operation)
     try:

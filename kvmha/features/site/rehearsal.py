@@ -10,9 +10,7 @@ from collections.abc import Iterator
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-
-MARKS = "/run/kvmha/rehearsals"
-"""A file for each rehearsal, which has the id of its process as its name, and is locked for as long as that runs."""
+from kvmha.store.files import REHEARSAL_LOCKS
 
 END_LIMIT_S = 10
 """Seconds in which a rehearsal ends its copies by itself. After that it is killed, and libvirt ends them."""
@@ -33,7 +31,7 @@ done
 @contextlib.contextmanager
 def marked_rehearsal(host: Host) -> Iterator[None]:
     """Let ``end_rehearsal`` find this process. Hold the replicas within the context, so that they are free after it."""
-    path = f"{MARKS}/{os.getpid()}"
+    path = f"{REHEARSAL_LOCKS.path}/{os.getpid()}"
     held = host.lock(path, timeout=END_LIMIT_S)
     try:
         yield
@@ -51,7 +49,7 @@ def end_rehearsal(standby: Standby) -> None:
     here, nodes = standby.list_nodes()
     access = NodeAccess(host, here)
     timeout = LOGIN_TIMEOUT_S + 2 * END_LIMIT_S
-    words = ("sh", "-c", END, MARKS, str(END_LIMIT_S))
+    words = ("sh", "-c", END, REHEARSAL_LOCKS.path, str(END_LIMIT_S))
     calls = [functools.partial(access.run, node, *words, timeout=timeout) for node in nodes]
     for node, done in zip(nodes, host.call_in_parallel(calls, what="ssh", timeout=timeout + 1)):
         if isinstance(done, CommandError):

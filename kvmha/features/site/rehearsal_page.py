@@ -10,13 +10,12 @@ from kvmha.features.site.rehearsal_run import RehearsedGuest
 from kvmha.features.site.standby import Standby
 from kvmha.policy.backup_records import ANSWERS, BOOTED, ProofRecord
 from kvmha.policy.site import format_loss
-
-FOLDER = "/var/lib/kvmha/site"
+from kvmha.store.files import REHEARSAL_REPORTS
 
 
 def name_report(at: float) -> str:
     """Return the path at which a rehearsal of that time leaves its report."""
-    return f"{FOLDER}/rehearsal-{dates.format_utc(at, '%Y%m%d-%H%M%S')}.html"
+    return f"{REHEARSAL_REPORTS.path}/rehearsal-{dates.format_utc(at, '%Y%m%d-%H%M%S')}.html"
 
 
 def render_html(standby: Standby, guests: Sequence[RehearsedGuest], at: float, *, is_earlier: bool = False) -> str:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import contextlib
-import json
 from collections.abc import Collection, Mapping
 
 from kvmha.actions.backup_store import catalog
@@ -19,15 +18,12 @@ from kvmha.features.site.standby import Standby
 from kvmha.firmware import copies
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.stored_backups import Backup
-from kvmha.record import plain
-from kvmha.store.decoding import from_plain
+from kvmha.store.files import SITE_REPLICAS
 
-FOLDER = "/var/lib/kvmha/site/replicas"
 SUFFIX = ".tar.gz"
 
 # The file of an archive that describes the backup; the others are the backup's own.
 BACKUP = "kvmha-backup.json"
-FORMAT = 1
 
 LIST = 'if [ -d "$0" ]; then ls -1 -- "$0"; fi'
 WRITE = 'mkdir -p "${0%/*}" && umask 077 && mkdir -p "$0" && base64 --decode >"$1.new" && sync "$1.new" && '
@@ -80,7 +76,7 @@ def synchronize(standby: Standby) -> dict[str, str]:
                 for node in lacking:
                     nodes.write(node, backup_id, packed)
         except FAILURES as error:
-            errors[guest] = f"its definition and firmware are not in {FOLDER} on each node: {error}"
+            errors[guest] = f"its definition and firmware are not in {SITE_REPLICAS.path} on each node: {error}"
     for node, names in present.items():
         with contextlib.suppress(*FAILURES):
             nodes.remove(node, [name for name in names if name.partition(".")[0] not in needed])
@@ -95,20 +91,17 @@ def _pack_from_repository(standby: Standby, backup_id: str) -> bytes:
 
 
 def _pack(backup: Backup, files: Mapping[str, bytes]) -> bytes:
-    return copies.pack({**files, BACKUP: json.dumps({"format": FORMAT, **plain(backup)}).encode()})
+    return copies.pack({**files, BACKUP: SITE_REPLICAS.render(backup).encode()})
 
 
 def _unpack(packed: bytes, backup_id: str) -> tuple[Backup, dict[str, bytes]] | None:
     files = copies.unpack(packed)
-    with contextlib.suppress(KeyError, TypeError, ValueError):
-        values = json.loads(files.pop(BACKUP))
-        if (values["format"], values["id"]) == (FORMAT, backup_id):
-            return from_plain(Backup, values), files
-    return None
+    backup = SITE_REPLICAS.load(files.pop(BACKUP, b""), Backup)
+    return (backup, files) if backup is not None and backup.id == backup_id else None
 
 
 def _find_path(backup_id: str) -> str:
-    return f"{FOLDER}/{backup_id}{SUFFIX}"
+    return f"{SITE_REPLICAS.path}/{backup_id}{SUFFIX}"
 
 
 def _read_here(standby: Standby, backup_id: str) -> bytes:
@@ -130,8 +123,8 @@ class _Nodes:
 
     def list_names(self, node: str) -> set[str]:
         if node == self.here:
-            return set(self._host.list_names(FOLDER))
-        return set(self._run(node, "sh", "-c", LIST, FOLDER).splitlines())
+            return set(self._host.list_names(SITE_REPLICAS.path))
+        return set(self._run(node, "sh", "-c", LIST, SITE_REPLICAS.path).splitlines())
 
     def fetch(self, nodes: Collection[str], backup_id: str) -> bytes:
         """Return the first archive that is whole; nothing if these nodes have none."""
@@ -147,13 +140,21 @@ class _Nodes:
 
     def write(self, node: str, backup_id: str, packed: bytes) -> None:
         if node == self.here:
-            self._host.make_private_folder(FOLDER)
+            self._host.make_private_folder(SITE_REPLICAS.path)
             self._host.write(_find_path(backup_id), packed, mode=0o600)
         else:
-            self._run(node, "sh", "-c", WRITE, FOLDER, _find_path(backup_id), given=base64.b64encode(packed).decode())
+            self._run(
+                node,
+                "sh",
+                "-c",
+                WRITE,
+                SITE_REPLICAS.path,
+                _find_path(backup_id),
+                given=base64.b64encode(packed).decode(),
+            )
 
     def remove(self, node: str, names: Collection[str]) -> None:
-        paths = [f"{FOLDER}/{name}" for name in sorted(names)]
+        paths = [f"{SITE_REPLICAS.path}/{name}" for name in sorted(names)]
         if node == self.here:
             for path in paths:
                 self._host.remove(path)

@@ -10,13 +10,14 @@ from kvmha.errors import UserError
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandMissing, Host
 from kvmha.remedy import about
+from kvmha.store.files import SITE_YAML
 
-NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {site_yaml.PATH})"
+NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {SITE_YAML.path})"
 
 
 def find_standby(host: Host, report: Callable[[str], None]) -> Standby | None:
     """Return this site if it stands by for another. Raises UserError, CommandError."""
-    if host.exists(site_yaml.PATH):
+    if SITE_YAML.exists(host):
         from kvmha.features.site.machine_standby import MachineStandby
 
         machine = site_yaml.read(host)

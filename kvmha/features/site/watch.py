@@ -20,12 +20,11 @@ from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import WATCH, Taken, Watch
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.files import SITE_WATCH_LOCK
 from kvmha.tools import ssh
 
 if TYPE_CHECKING:
     from kvmha.features.site.home_cluster import HomeCluster
-
-LOCK = "/run/kvmha/locks/site-watch.file"
 
 TIMEOUT_S = 20.0
 """For a host that has let ssh in. One that is silent is given up after 5 s."""
@@ -44,7 +43,7 @@ class WatchResult(Record):
 
 def _write_watch(host: Host, watch: Watch, before: Watch | None) -> None:
     """Replace the file, and keep what another node has told since it was read as ``before``."""
-    with try_to_hold(host, LOCK, timeout=TIMEOUT_S):
+    with try_to_hold(host, SITE_WATCH_LOCK.path, timeout=TIMEOUT_S):
         now = read_watch(host)
         added = [taken for taken in now.taken if before is None or taken not in before.taken] if now else []
         watch = watch.replace(taken=site_switch.merge_taken(watch.taken, added))

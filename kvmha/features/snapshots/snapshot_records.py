@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_data import guest_files, live_cluster
-from kvmha.actions.guest_data.removed_snapshots import RECORDS, remove_record
+from kvmha.actions.guest_data.removed_snapshots import remove_record
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
 from kvmha.features.snapshots.snapshot_images import GuestImages
@@ -24,13 +24,13 @@ from kvmha.nodes import own_name
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.record import Record
 from kvmha.remedy import about
+from kvmha.store.files import SNAPSHOT_RECORDS
 from kvmha.tools import libvirt
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.pacemaker.cib import Document
 
 T = TypeVar("T")
 
-FORMAT = 1
 INDEX = "snapshot.json"
 
 NAME = re.compile(r"\w[\w.+-]{0,63}")
@@ -83,20 +83,15 @@ def read_state(
 
 
 def _pack(record: SnapshotRecord) -> bytes:
-    index = {"format": FORMAT, "name": record.name, "note": record.note, "definition": record.definition}
-    return copies.pack({INDEX: json.dumps(index).encode(), **record.firmware})
+    index = {"name": record.name, "note": record.note, "definition": record.definition}
+    return copies.pack({INDEX: SNAPSHOT_RECORDS.render(index).encode(), **record.firmware})
 
 
 def _unpack(packed: bytes) -> SnapshotRecord | None:
     """Return the record of an archive; None if that is damaged, or of a newer kvmha."""
     files = copies.unpack(packed)
-    with contextlib.suppress(KeyError, ValueError, TypeError):
-        index = json.loads(files.pop(INDEX))
-        if index["format"] <= FORMAT:
-            return SnapshotRecord(
-                name=index["name"], note=index["note"], definition=index["definition"], firmware=files
-            )
-    return None
+    record = SNAPSHOT_RECORDS.load(files.pop(INDEX, b""), SnapshotRecord)
+    return record.replace(firmware=files) if record else None
 
 
 class SnapshotRecords:
@@ -109,7 +104,7 @@ class SnapshotRecords:
         with contextlib.suppress(UserError, CommandError, DomainXmlError):
             self._params = dict(live_cluster.find_params(document, guest))
             uuid = parse_identity(live_cluster.read_definition(host, document, guest).encode()).uuid
-            self._folder = f"{RECORDS}/{uuid or guest}"
+            self._folder = f"{SNAPSHOT_RECORDS.path}/{uuid or guest}"
         online = [node.name for node in cluster.members if node.is_online]
         self._peers = [node for node in online if self._folder and node != own_name(host, online)]
 

@@ -13,6 +13,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.package_updates import INSTALL_UNIT, PackageManager, PackageUpdate
 from kvmha.policy.program_version import parse_version
 from kvmha.remedy import about
+from kvmha.store.files import UPDATE_LOG
 from kvmha.tools.packages import apt, dnf, zypper
 from kvmha.tools.systemd import systemctl
 
@@ -28,8 +29,6 @@ REFRESH_TIMEOUT_S = 600.0
 
 FEATURE_SET = re.compile(r"Supporting v([0-9.]+):")
 
-
-INSTALL_LOG = "/var/log/kvmha-update.log"
 
 INSTALL_INTERVAL_S = 2.0
 
@@ -159,15 +158,15 @@ def install_updates(access: NodeAccess, node: str, manager: PackageManager) -> N
     """Install all updates on a node. Raises UserError if a package fails, CommandError if the node does not answer."""
     access.run(node, *systemctl.reset_failed_argv(f"{INSTALL_UNIT}.service"), timeout=QUERY_TIMEOUT_S, ok=None)
     boot = node_boot.query_boot(access, node)
-    script = f"exec > {INSTALL_LOG} 2>&1\n{manager.install}"
+    script = f"exec > {UPDATE_LOG.path} 2>&1\n{manager.install}"
     # Without a description systemd takes the script for one, and complains of its lines.
     settings = (f"--unit={INSTALL_UNIT}", "--description=Install the updates of kvmha update")
     service = ("systemd-run", "--quiet", *settings, *ENGLISH, "sh", "-c", script)
     access.run(node, *service, timeout=QUERY_TIMEOUT_S)
     if wait_for_installation(access, node) == "failed":
-        output = access.run(node, "tail", "--lines=200", INSTALL_LOG, timeout=QUERY_TIMEOUT_S).out
+        output = access.run(node, "tail", "--lines=200", UPDATE_LOG.path, timeout=QUERY_TIMEOUT_S).out
         reason = manager.find_error(output) or "the installation failed"
-        raise UserError(about(node, f"{reason} ({INSTALL_LOG} there has the details)"))
+        raise UserError(about(node, f"{reason} ({UPDATE_LOG.path} there has the details)"))
     # A service that was ended by that has not failed.
     if node_boot.query_boot(access, node) != boot:
         raise UserError(about(node, "rebooted while packages were being installed (the node's journal may say why)"))
@@ -190,4 +189,6 @@ def wait_for_installation(access: NodeAccess, node: str) -> str:
             if host.now() - answered_at > SILENCE_LIMIT_S:
                 raise
     hours = f"{INSTALL_LIMIT_S / 3600:.0f} hours"
-    raise CommandTimeout((INSTALL_UNIT,), f"still runs on {node} after {hours} ({INSTALL_LOG} there has its last step)")
+    raise CommandTimeout(
+        (INSTALL_UNIT,), f"still runs on {node} after {hours} ({UPDATE_LOG.path} there has its last step)"
+    )

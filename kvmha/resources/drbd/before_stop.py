@@ -13,6 +13,7 @@ from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.ocf.report import Report
+from kvmha.store.files import SHUTDOWN_REQUEST
 from kvmha.tools import drbd
 from kvmha.tools.drbd import resyncs
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints
@@ -32,9 +33,6 @@ WINDOW_S = 60.0
 POLL_S = 5.0
 
 QUERY_TIMEOUT_S = 20.0
-
-CLUSTER_SHUTDOWN = "/var/lib/kvmha/shutdown.json"
-"""It exists while kvmha shuts the cluster down, perhaps on a battery."""
 
 
 def main() -> NoReturn:
@@ -79,7 +77,7 @@ def _list_awaited(host: Host) -> list[str]:
     """Return the promoted resources that no other node can take over yet; none if no node is there to do so."""
     promoted = [replica for replica in drbd.replicas(host) if replica.is_promoted]
     status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S) if promoted else None
-    if status is None or host.exists(CLUSTER_SHUTDOWN):
+    if status is None or SHUTDOWN_REQUEST.exists(host):
         return []
     own = status.node(own_name(host, (node.name for node in status.nodes)))
     others = [node for node in status.nodes if node is not own and node.takes_guests]

@@ -10,6 +10,7 @@ from kvmha.host import CommandError, CommandMissing
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.remedy import about
+from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools.domain import DomainXmlError, forgets_tpm, parse_identity
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
@@ -127,7 +128,7 @@ def query_stored(agent: VirtualDomain, name: str, *, timeout: float) -> tuple[St
     from kvmha.storage import definition_copies
 
     copy = agent.host.call_with_timeout(
-        lambda: definition_copies.query(agent.host, agent.env.node), what=definition_copies.PATH, timeout=timeout
+        lambda: definition_copies.query(agent.host, agent.env.node), what=DEFINITION_COPY.path, timeout=timeout
     )
     if name in copy.current:
         return copy.current[name], copy

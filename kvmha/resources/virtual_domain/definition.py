@@ -13,6 +13,7 @@ from kvmha.ocf.agent import OcfError
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import started_domains
+from kvmha.store.files import KNOWN_GUESTS
 from kvmha.tools.domain import DomainXmlError, parse_identity
 
 TYPE_CHECKING = False
@@ -23,9 +24,6 @@ if TYPE_CHECKING:
 
 READ_LIMIT = 10.0
 """Seconds for reading a file, which may lie on a file server that does not answer."""
-
-KNOWN_FOLDER = "/var/lib/kvmha/VirtualDomain"
-"""For each resource, the guest that its file defined when this node last read it. That outlasts a stop and a reboot."""
 
 
 class NoSuchDefinition(OcfError):
@@ -116,7 +114,7 @@ def read_known_guest(agent: VirtualDomain, timeout: float) -> GuestIdentity | No
 
     Raises CommandTimeout.
     """
-    path = f"{KNOWN_FOLDER}/{agent.env.instance}"
+    path = f"{KNOWN_GUESTS.path}/{agent.env.instance}"
     try:
         text = agent.host.call_with_timeout(lambda: agent.host.read(path), what=path, timeout=timeout)
     except OSError:
@@ -129,7 +127,7 @@ def record_known_guest(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Record which guest the file ``config`` defines, if that is new; a failure is only logged."""
     if not agent.param("config"):
         return
-    path = f"{KNOWN_FOLDER}/{agent.env.instance}"
+    path = f"{KNOWN_GUESTS.path}/{agent.env.instance}"
     text = f"source={agent.source}\nname={guest.name}\nuuid={guest.uuid}\n"
     try:
         if read_known_guest(agent, NOTE_LIMIT_S) != guest:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from kvmha.policy.histogram import MIGRATION_BOUNDS_S, PAUSE_BOUNDS_S, Histogram, make_histogram
 from kvmha.policy.units import MIB
-from kvmha.record import Record, plain
+from kvmha.record import Record
+from kvmha.store.files import MIGRATION_TOTALS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -12,9 +13,6 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.migration_prediction import PastMigration
-
-FOLDER = "/var/lib/kvmha/migration-totals"
-SUFFIX = ".json"
 
 
 class MigrationTotals(Record):
@@ -46,14 +44,7 @@ def add_migration(totals: MigrationTotals, migration: PastMigration) -> Migratio
 
 def read(host: Host, resource: str) -> MigrationTotals:
     """Return the totals of a resource; zeros if there is no file, or none that can be parsed."""
-    import json
-
-    from kvmha.store.decoding import from_plain
-
-    try:
-        totals = from_plain(MigrationTotals, json.loads(host.read(_path(resource))))
-    except (OSError, ValueError):
-        return MigrationTotals()
+    totals = MIGRATION_TOTALS.entry(resource).read(host, MigrationTotals) or MigrationTotals()
     # Counts by other bounds cannot go on.
     pairs = ((totals.seconds, MIGRATION_BOUNDS_S), (totals.pause_seconds, PAUSE_BOUNDS_S))
     fits = all(histogram.bounds == bounds and len(histogram.counts) == len(bounds) for histogram, bounds in pairs)
@@ -62,16 +53,9 @@ def read(host: Host, resource: str) -> MigrationTotals:
 
 def record(host: Host, resource: str, migration: PastMigration) -> None:
     """Count a migration. Raises OSError."""
-    import json
-
-    host.write_note(_path(resource), json.dumps(plain(add_migration(read(host, resource), migration))) + "\n")
+    MIGRATION_TOTALS.entry(resource).write(host, add_migration(read(host, resource), migration))
 
 
 def read_all(host: Host) -> dict[str, MigrationTotals]:
     """Return the totals of all resources that were ever migrated away from this node."""
-    names = [name[: -len(SUFFIX)] for name in host.list_names(FOLDER) if name.endswith(SUFFIX)]
-    return {name: read(host, name) for name in names}
-
-
-def _path(resource: str) -> str:
-    return f"{FOLDER}/{resource.replace('/', '_')}{SUFFIX}"
+    return {name: read(host, name) for name in MIGRATION_TOTALS.list_entries(host)}

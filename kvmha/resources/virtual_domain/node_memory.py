@@ -13,6 +13,7 @@ import os
 from kvmha.policy import start_checks
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.start_checks import MemoryNeed
+from kvmha.store.files import MEMORY_CLAIMS, MEMORY_LOCK
 from kvmha.tools.linux import meminfo
 from kvmha.tools.qemu import qemu_memory, qemu_process
 
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.tools.domain.memory import GuestMemory
 
-LOCK = "/run/kvmha/claims.lock"
 LOCK_LIMIT = 3.0
 """Seconds to wait for the lock, which is held for some milliseconds; the check continues without it."""
 
@@ -36,8 +36,8 @@ def claim_memory(agent: VirtualDomain, guest: GuestIdentity, needs: GuestMemory)
     lock = None
     try:
         with contextlib.suppress(OSError):
-            lock = host.lock(LOCK, timeout=min(LOCK_LIMIT, agent.time_left() / 4))
-            host.write(f"{qemu_memory.CLAIMS}/{agent.env.instance}", _render_claim(os.getpid(), guest, needed))
+            lock = host.lock(MEMORY_LOCK.path, timeout=min(LOCK_LIMIT, agent.time_left() / 4))
+            host.write(f"{MEMORY_CLAIMS.path}/{agent.env.instance}", _render_claim(os.getpid(), guest, needed))
         claimed = _read_claims(host, agent.env.instance)
         return [available for need in needed if (available := _with_available(host, need, claimed)) is not None]
     finally:
@@ -51,7 +51,7 @@ def gather_memory(host: Host, needs: GuestMemory) -> list[MemoryNeed]:
 
 def release_claim(agent: VirtualDomain) -> None:
     """Remove the claim. A claim that is left behind ends with the process that made it."""
-    agent.host.remove(f"{qemu_memory.CLAIMS}/{agent.env.instance}")
+    agent.host.remove(f"{MEMORY_CLAIMS.path}/{agent.env.instance}")
 
 
 def _needed_memory(host: Host, needs: GuestMemory) -> list[MemoryNeed]:
@@ -88,11 +88,11 @@ def _render_claim(pid: int, guest: GuestIdentity, needed: list[MemoryNeed]) -> s
 def _read_claims(host: Host, own: str) -> dict[int, int]:
     """Return the claims of other starts that are under way, in KiB by page size."""
     claimed: dict[int, int] = {}
-    for name in host.list_names(qemu_memory.CLAIMS):
+    for name in MEMORY_CLAIMS.list_entries(host):
         if name == own:
             continue
         try:
-            rows = dict(line.partition("=")[::2] for line in host.read(f"{qemu_memory.CLAIMS}/{name}").splitlines())
+            rows = dict(line.partition("=")[::2] for line in host.read(f"{MEMORY_CLAIMS.path}/{name}").splitlines())
         except OSError:
             continue
         if not _is_under_way(host, rows):

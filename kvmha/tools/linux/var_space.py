@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from kvmha.policy.units import MIB
+from kvmha.store.files import RESERVE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -12,20 +13,17 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
 
-RESERVE = "/var/lib/kvmha/reserve"
-"""Each start of Pacemaker makes it (pacemaker.conf). It is so small that status still reports the folder as full."""
-
 LEAST_BYTES = MIB
 
 
 def free_reserve(host: Host, log: Callable[[str], None]) -> None:
     """Remove the reserve if its file system is full, and log that or its failure."""
-    if not host.exists(RESERVE):
+    if not RESERVE.exists(host):
         return
     try:
-        space = os.statvfs(os.path.dirname(RESERVE))
+        space = os.statvfs(os.path.dirname(RESERVE.path))
         if space.f_bavail * space.f_frsize < LEAST_BYTES:
-            host.remove(RESERVE)
-            log(f"/var is full: removed {RESERVE}")
+            RESERVE.remove(host)
+            log(f"/var is full: removed {RESERVE.path}")
     except OSError as error:
         log(f"cannot free the reserve of /var: {error}")

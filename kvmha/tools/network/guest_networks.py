@@ -8,16 +8,12 @@ from kvmha.host import CommandError
 from kvmha.policy import vlan_bridges
 from kvmha.policy.cut_networks import INNER_PORTS, why_network_cut
 from kvmha.policy.network_links import Link
+from kvmha.store.file_row import File
+from kvmha.store.files import EXPECTED_UPLINKS, UPLINKS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
-
-UPLINKS = "/run/kvmha/watch-uplinks"
-"""A folder with a file for each bridge that has had an uplink: the bridge's index, and the uplink's name."""
-
-EXPECTED = "/run/kvmha/watch-expected-uplinks"
-"""A folder with a file for each bridge that has an uplink on another node: ``eth1 on n2``."""
 
 LINKS = "/sys/class/net"
 
@@ -56,7 +52,7 @@ def find_uplink(host: Host, bridge: Link, links: tuple[Link, ...], *, timeout: f
 
 def expect_uplink(host: Host, bridge: str, elsewhere: str) -> None:
     """Note the uplink that a bridge has on another node; empty if it has none on any."""
-    _write_note(host, f"{EXPECTED}/{bridge}", elsewhere)
+    _write_note(host, EXPECTED_UPLINKS.entry(bridge), elsewhere)
 
 
 def read_stp_delay_s(host: Host, bridge: Link, *, timeout: float) -> int:
@@ -77,7 +73,10 @@ def read_stp_delay_s(host: Host, bridge: Link, *, timeout: float) -> int:
 
 def read_number(host: Host, path: str) -> int:
     """Return the number in a file of the kernel; 0 without that file."""
-    return int(_read_note(host, path) or 0)
+    try:
+        return int(host.read(path) or 0)
+    except OSError:
+        return 0
 
 
 def query_interfaces(host: Host, condition: str, timeout: float) -> set[str]:
@@ -123,26 +122,19 @@ def _name_uplink(name: str, links: tuple[Link, ...]) -> str | None:
 
 def _why_no_uplink(host: Host, bridge: Link, uplink: str | None) -> str:
     """Note a bridge's uplink, and name it once the bridge has none: a card that has died, a VLAN that was deleted."""
-    path = f"{UPLINKS}/{bridge.name}"
+    note = UPLINKS.entry(bridge.name)
     if uplink:
-        _write_note(host, path, f"{bridge.index} {uplink}")
+        _write_note(host, note, f"{bridge.index} {uplink}")
     if uplink != "":
         return ""
-    if elsewhere := _read_note(host, f"{EXPECTED}/{bridge.name}"):
+    if elsewhere := EXPECTED_UPLINKS.entry(bridge.name).read_text(host):
         return f"{bridge.name} has no uplink, but has {elsewhere}"
-    index, _, former = _read_note(host, path).partition(" ")
+    index, _, former = note.read_text(host).partition(" ")
     is_lost = index == str(bridge.index)
-    return f"{bridge.name} has lost its uplink {former} (if on purpose, remove {path})" if is_lost else ""
+    return f"{bridge.name} has lost its uplink {former} (if on purpose, remove {note.path})" if is_lost else ""
 
 
-def _read_note(host: Host, path: str) -> str:
-    try:
-        return host.read(path)
-    except OSError:
-        return ""
-
-
-def _write_note(host: Host, path: str, text: str) -> None:
-    if _read_note(host, path) != text:
+def _write_note(host: Host, note: File, text: str) -> None:
+    if note.read_text(host) != text:
         with contextlib.suppress(OSError):
-            host.write(path, text)
+            note.write_text(host, text)

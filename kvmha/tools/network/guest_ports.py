@@ -7,12 +7,10 @@ Invariant: a port comes back with its VLANs and its isolation, or not at all. On
 
 from __future__ import annotations
 
-import contextlib
-import json
-
 from kvmha.host import CommandError
 from kvmha.policy import vlan_bridges
 from kvmha.record import Record
+from kvmha.store.files import PORT_VLANS
 from kvmha.tools.domain import DomainXmlError, find_attribute, parse_tree
 from kvmha.tools.network import bridges, guest_networks, rtnetlink
 from kvmha.tools.network.guest_networks import LINKS, OVS, SWITCH_KINDS, find_link
@@ -24,11 +22,6 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.policy.network_links import Link
-
-VLANS = "/run/kvmha/watch-vlans.json"
-"""By the index of each port on a bridge that filters VLANs, what follows ``vid`` in bridge(8) for each of its VLANs.
-
-The definition does not tell them: before libvirt 11 an administrator's hook sets them."""
 
 VLAN_FLAGS = {"PVID": "pvid", "Egress Untagged": "untagged"}
 
@@ -224,13 +217,15 @@ def note_vlans(host: Host, ports: Iterable[GuestPort]) -> None:
         elif not is_attached and key in before:
             noted[key] = before[key]
     if noted != before:
-        host.write(VLANS, json.dumps(noted))
+        PORT_VLANS.write(host, noted)
 
 
 def _read_noted_vlans(host: Host) -> dict[str, list[list[str]]]:
-    with contextlib.suppress(OSError, ValueError):
-        return dict(json.loads(host.read(VLANS)))
-    return {}
+    """Return by the index of each port on a bridge that filters VLANs what follows ``vid`` in bridge(8) for each.
+
+    The definition does not tell them: before libvirt 11 an administrator's hook sets them.
+    """
+    return PORT_VLANS.read(host, dict) or {}
 
 
 def _is_filtering(host: Host, bridge: str) -> bool:

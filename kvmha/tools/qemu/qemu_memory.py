@@ -16,9 +16,6 @@ TICKS = 100
 LARGEST_KIB = 64 * 1024 * 1024
 """Of a guest whose mapping is looked at page by page."""
 
-CLAIMS = "/run/kvmha/claims"
-"""A folder with a file for each guest that starts on this node, written right before its memory is checked."""
-
 YOUNG_S = 600.0
 """Seconds after its start in which a guest is expected to take the rest of its memory. One that has not touched it
 by then may never do so, and that overcommitment is the operator's choice."""

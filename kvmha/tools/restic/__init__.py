@@ -27,12 +27,11 @@ from kvmha.tools.restic.errors import (
     ResticError,
     parse_error,
 )
-from kvmha.tools.restic.process import CACHE, QUERY_LIMIT
+from kvmha.tools.restic.process import QUERY_LIMIT
 from kvmha.tools.restic.repository import DATA_LIMIT, FUSE_PROGRAM, PRUNE_LIMIT, Restic
 
 __all__ = [
     "BackupResult",
-    "CACHE",
     "DATA_LIMIT",
     "Differences",
     "FUSE_PROGRAM",

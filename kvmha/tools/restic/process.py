@@ -12,13 +12,11 @@ from collections.abc import Callable, Generator, Iterator, Mapping
 from typing import Any, TypeVar
 
 from kvmha.host import PATH, CommandTimeout, Host
+from kvmha.store.files import RESTIC_CACHE
 from kvmha.tools.restic.answers import Lock, parse_lock
 from kvmha.tools.restic.errors import PROGRAM, RepositoryLockedError, ResticError, parse_error
 
 T = TypeVar("T")
-
-CACHE = "/var/cache/kvmha/restic"
-"""Lists of files and indexes of the repositories, which restic would fetch again and again; it may be deleted."""
 
 SSH = """\
 #!/bin/sh
@@ -92,7 +90,7 @@ class ResticRunner:
         repository: str,
         password_file: str,
         environment: Mapping[str, str] | None = None,
-        cache: str = CACHE,
+        cache: str = RESTIC_CACHE.path,
         *,
         is_read_only: bool = False,
         read_earliest: Callable[[], float] | None = None,

@@ -11,6 +11,7 @@ from kvmha.cluster.downtime.drill_records import CLUSTER
 from kvmha.features.drill import catalogue, faults
 from kvmha.policy.failover import UP_TO_DATE_SCORE
 from tests.lab.root_logins import root_logins
+from tests.places import FAULT_STATES
 
 DATA = "/dev/mapper/data"
 
@@ -60,6 +61,6 @@ def check_whole(pair, outcome):
     assert (outcome["result"], outcome["breaches"]) == ("passed", []), (outcome["said"], outcome["log"])
     pair.wait("the pair is well again", pair.is_well)
     for node in pair.nodes:
-        assert not pair.run(node, "ls", *faults.STATES, ok=None).out
+        assert not pair.run(node, "ls", *FAULT_STATES, ok=None).out
         assert faults.NFT_TABLE not in pair.run(node, "nft", "list", "tables").out
         assert "error" not in pair.run(node, "dmsetup", "table", DATA).out

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.cluster.downtime.drill_store import UNFINISHED_MARKER
-from kvmha.features.drill import faults
 from kvmha.lab.plan import VAGRANT
+from kvmha.store.files import DRILL_UNDER_WAY
 from tests.lab.drbd.conftest import MODULES
 from tests.lab.drbd.drills import DATA, check_whole, drill, logged_in, open_gates
 from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.test_story import boot_of
 from tests.lab.drbd.writer import Customer, Writer, checksum, say
+from tests.places import FAULT_STATES
 
 pytestmark = pytest.mark.covers("kvmha/features/drill/")
 
@@ -73,7 +73,7 @@ def test_a_copy_whose_node_boots_before_it_gives_way_does_so_when_it_is_back(pai
     pair.back(there)
     pair.wait("the pair is well again", pair.is_well)
     assert pair.primaries() == (here,)
-    left = f"ls {' '.join(faults.STATES)} {UNFINISHED_MARKER}"
+    left = f"ls {' '.join(FAULT_STATES)} {DRILL_UNDER_WAY.path}"
     for node in pair.nodes:
         pair.wait(f"{node} is in no drill", lambda node=node: not pair.ask(node, "sh", "-c", left))
 

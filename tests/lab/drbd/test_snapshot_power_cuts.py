@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.host import Host
-from kvmha.tools.restic import CACHE
+from kvmha.store.files import RESTIC_CACHE
 from tests.lab.cluster_backups import KEY
 from tests.lab.drbd.pair import GUEST, Pair
 from tests.lab.drbd.test_story import boot_of
@@ -113,7 +113,7 @@ def test_the_next_backup_is_whole_after_the_repository_has_lost_the_last_one(thi
     thin.run(server, "restic", "unlock", "--remove-all", "--repo", REPOSITORY, "--password-file", KEY)
     home, reader = thin.sides()
     assert back_up(thin)[1] == reader
-    thin.run(server, "rm", "-rf", CACHE)
+    thin.run(server, "rm", "-rf", RESTIC_CACHE.path)
     assert sha256(thin, server, restore_backup(thin)) == sha256(thin, home)
 
     # As docs/backup.md has it.

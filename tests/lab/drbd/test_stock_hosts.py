@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from kvmha.firmware.copies import FOLDER
 from kvmha.firmware.paths import TPM_FOLDER
+from kvmha.store.files import FIRMWARE_COPIES
 from tests.lab.drbd import tpm
 from tests.lab.drbd.capture import capture_migration
 from tests.lab.drbd.pair import GUEST, NFS_GUEST, allows_two
@@ -113,4 +113,4 @@ def tpm_digest(pair, node):
 def copy_digest(pair, node):
     """Return the same of the newest copy on a node."""
     script = 'tar -xOf "$(ls "$0"/[0-9]*.tar.gz | tail -n 1)" tpm2-00.permall | sha256sum'
-    return pair.run(node, "sh", "-c", script, f"{FOLDER}/{pair.plan.guest(GUEST).uuid}").out[:64]
+    return pair.run(node, "sh", "-c", script, f"{FIRMWARE_COPIES.path}/{pair.plan.guest(GUEST).uuid}").out[:64]

@@ -7,9 +7,9 @@ import os
 
 import pytest
 
-from kvmha.firmware.copies import FOLDER
 from kvmha.firmware.paths import TPM_FOLDER
 from kvmha.policy.units import MIB
+from kvmha.store.files import FIRMWARE_COPIES
 from tests.lab.cluster_backups import STORE
 from tests.lab.drbd import tpm
 from tests.lab.drbd.pair import GUEST, NFS_GUEST, RESOURCE
@@ -38,7 +38,7 @@ EMPTY_HOST = f"""\
 set -e
 lvremove --yes pools/base-vda pools/base-vda.meta
 rm -rf /etc/drbd.d/base-vda.res /var/lib/kvmha/drbd/base-vda /var/lib/kvmha/drbd/{RESOURCE}
-rm -rf {FOLDER}/"$0" {TPM_FOLDER}/"$0"
+rm -rf {FIRMWARE_COPIES.path}/"$0" {TPM_FOLDER}/"$0"
 drbdadm create-md --force "$@" {RESOURCE}
 """
 

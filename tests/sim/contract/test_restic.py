@@ -10,11 +10,12 @@ import pytest
 
 from kvmha.actions.backup_store import catalog, stored_disks
 from kvmha.actions.backup_store.disk_pieces import mounted_pieces
-from kvmha.actions.backup_store.served_disks import MOUNT_FOLDER, served_disks
+from kvmha.actions.backup_store.served_disks import served_disks
 from kvmha.actions.backup_store.store import store_view
 from kvmha.actions.backup_store.stored_pieces import read_files
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
+from kvmha.store.files import REPOSITORY_MOUNT
 from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.restic import Restic
 from tests.backup_workplace import PASSWORD, Workplace, missing_parts
@@ -128,7 +129,7 @@ def serve_backup(host, folder):
             image = qemu_nbd.OpenImage(f"nbd+unix:///?socket={socket}")
             yield "read", image.size, [image.read(512, at).rstrip(b"\0") for at in range(0, size, MIB)]
             image.write_if_other(b"new".ljust(512, b"\0"), 5 * MIB)
-            yield "written", image.read(3, 5 * MIB), host.list_names(MOUNT_FOLDER), attempt(restic.prune)
+            yield "written", image.read(3, 5 * MIB), host.list_names(REPOSITORY_MOUNT.path), attempt(restic.prune)
             image.disconnect()
         yield "ended", host.exists(socket), attempt(restic.prune)
         host.remove(socket)

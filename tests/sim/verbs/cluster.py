@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.features.apply.host_survey import JOIN_MARK
+from kvmha.store.files import JOINING
 from tests.sim import clusters, invariants, mains
 from tests.sim.driver import Case
 from tests.sim.guests import STOP
@@ -45,7 +45,7 @@ def matches_description(world):
 
 def is_set_up(world):
     files = [node.files for node in world.nodes.values()]
-    if not matches_description(world) or any(each.find(JOIN_MARK) for each in files):
+    if not matches_description(world) or any(each.find(JOINING.path) for each in files):
         return False
     return all(len({each.read(f"/etc/{name}/authkey") for each in files}) == 1 for name in ("corosync", "pacemaker"))
 

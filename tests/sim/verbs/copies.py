@@ -6,6 +6,7 @@ import os
 
 from kvmha.actions.sandbox import copy_group
 from kvmha.policy import backup_records
+from kvmha.store.files import COPY_SOCKETS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import invariants, sites
@@ -21,7 +22,7 @@ SERVERS = ("nbdkit", "qemu-nbd", "restic", "flock")
 def check_no_copy(world):
     """Check that no copy is left, nor a server of its disks, nor its folder."""
     left = [each.name for each in invariants.find_qemus(world) if each.name not in ("web1", "db1")]
-    above, start = os.path.split(copy_group.FOLDER)
+    above, start = os.path.split(COPY_SOCKETS.path)
     for node in world.nodes.values():
         left += [repr(each) for each in node.processes.values() if each.argv[0] in SERVERS]
         left += [f"{node.name}:{above}/{name}" for name in node.host.list_names(above) if name.startswith(start)]

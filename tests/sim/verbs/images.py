@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.actions.images import catalog
+from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters
 from tests.sim.driver import Case
@@ -16,7 +17,7 @@ CONTENT = bytes(32769) + b"CD001"
 def list_copies(world):
     """Return the content of all that each node has in the images' folder."""
     return {
-        name: [node.files.read(f"{catalog.FOLDER}/{file}") for file in node.host.list_names(catalog.FOLDER)]
+        name: [node.files.read(f"{IMAGE_FILES.path}/{file}") for file in node.host.list_names(IMAGE_FILES.path)]
         for name, node in world.nodes.items()
     }
 

@@ -11,7 +11,9 @@ from kvmha import alert, system_log
 from kvmha.alert import Alert, channels
 from kvmha.host import CommandMissing, CommandTimeout, Host
 from kvmha.remedy import advise
+from kvmha.store.files import ALERT_PROGRAMS
 from tests.fakes import FakeHost
+from tests.places import relocate
 
 SPLIT = Alert(kind="drbd-split-brain", subject="r0", sentence="r0: both were written", facts={"peer": "n2"})
 LOGGER = ("logger", "--journald")
@@ -34,8 +36,8 @@ class Listener(FakeHost):
         return None if program in self.plain else program
 
     def program(self, name, answer=""):
-        self.files[f"{alert.PROGRAMS_FOLDER}/{name}"] = b""
-        self.commands[(f"{alert.PROGRAMS_FOLDER}/{name}",)] = answer
+        self.files[f"{ALERT_PROGRAMS.path}/{name}"] = b""
+        self.commands[(f"{ALERT_PROGRAMS.path}/{name}",)] = answer
 
 
 @pytest.fixture
@@ -134,7 +136,7 @@ def test_it_ends_in_its_time_and_programs_that_hang_leave_some_to_the_next(host,
 
 
 def test_a_real_program_is_started_with_it(tmp_path, monkeypatch, logged):
-    monkeypatch.setattr(alert, "PROGRAMS_FOLDER", str(tmp_path / "alert.d"))
+    relocate(monkeypatch, ALERT_PROGRAMS, str(tmp_path / "alert.d"))
     program = tmp_path / "alert.d" / "10-note"
     program.parent.mkdir()
     program.write_text(

@@ -14,6 +14,7 @@ from kvmha import alert, system_log
 from kvmha.alert import Alert, channels, held_back, pacemaker_alert
 from kvmha.cli.main import main
 from kvmha.host import CommandMissing, Host
+from kvmha.store.files import ALERT_CONF
 from kvmha.tools import alert_conf
 from kvmha.tools.alert_conf import Channels
 from tests.unit.alert.test_alert import Listener
@@ -43,7 +44,7 @@ def logged(monkeypatch):
 
 
 def configured(host, *lines):
-    host.files[alert_conf.CONFIGURATION] = "\n".join(lines).encode()
+    host.files[ALERT_CONF.path] = "\n".join(lines).encode()
 
 
 def test_an_alert_is_sent_where_nothing_can_be_written(host):
@@ -80,10 +81,10 @@ def test_what_no_request_can_be_made_of_is_no_webhook(url):
 
 def test_a_file_that_cannot_be_read_and_a_recipient_that_is_none_are_told(host, logged):
     """hacluster, as whom Pacemaker runs its alert agents, often cannot."""
-    host.files[alert_conf.CONFIGURATION] = PermissionError(13, "Permission denied")
+    host.files[ALERT_CONF.path] = PermissionError(13, "Permission denied")
     assert alert.send(host, FENCED, seconds=30, recipient="ops@example.org") == ("mail ops@example.org",)
     assert alert.send(host, FENCED, seconds=30, recipient="Ops Team") == ()
-    assert any(f"{alert_conf.CONFIGURATION}: cannot read: Permission denied" in line for line in logged)
+    assert any(f"{ALERT_CONF.path}: cannot read: Permission denied" in line for line in logged)
     assert any("recipient Ops Team: not valid" in line for line in logged)
 
 
@@ -249,7 +250,7 @@ def test_two_addresses_never_become_one(host, text, want):
 
 
 def test_a_byte_order_mark_does_not_cost_the_first_line(host):
-    host.files[alert_conf.CONFIGURATION] = "\ufeffmail ops@example.org\r\nrepeat 900\r\n".encode()
+    host.files[ALERT_CONF.path] = "\ufeffmail ops@example.org\r\nrepeat 900\r\n".encode()
     assert (
         alert_conf.read_channels(host).mail,
         alert_conf.read_channels(host).repeat_s,
@@ -259,16 +260,16 @@ def test_a_byte_order_mark_does_not_cost_the_first_line(host):
         900.0,
         (),
     )
-    host.files[alert_conf.CONFIGURATION] = "mail ops@example.org\n".encode("utf-16")
+    host.files[ALERT_CONF.path] = "mail ops@example.org\n".encode("utf-16")
     assert "UTF-16" in alert_conf.read_channels(host).mistakes[0]
 
 
 def test_only_a_value_that_is_not_utf_8_is_lost(host):
     text = "mail ops@example.org # für alle\nwebhook https://example.org/grün\n"
-    host.files[alert_conf.CONFIGURATION] = text.encode("latin-1")
+    host.files[ALERT_CONF.path] = text.encode("latin-1")
     channels = alert_conf.read_channels(host)
     assert (channels.mail, channels.webhooks) == (("ops@example.org",), ())
-    assert channels.mistakes == (f"{alert_conf.CONFIGURATION}:2: not UTF-8 (save the file as UTF-8)",)
+    assert channels.mistakes == (f"{ALERT_CONF.path}:2: not UTF-8 (save the file as UTF-8)",)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.alert import configuration_version
-from kvmha.alert.configuration_version import ERA, JOINED, LAST_ERA, RAISED, give_way, may_win, raise_version
+from kvmha.alert.configuration_version import ERA, JOINED, LAST_ERA, give_way, may_win, raise_version
+from kvmha.store.files import VERSION_RAISED
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus, ResourceStatus
 from tests.fakes import FakeHost
@@ -80,6 +81,6 @@ def test_a_booting_node_gives_way_only_to_one_that_has_gone_on_alone(
     other = FakeHost()
     raising = ("cibadmin", "--modify", "--xml-text", '<cib admin_epoch="10"/>')
     other.commands[raising] = ""
-    other.commands["test", "-e", RAISED] = (int(not has_gone_on), "", "")
+    other.commands["test", "-e", VERSION_RAISED.path] = (int(not has_gone_on), "", "")
     other.commands["cibadmin", "--query", "--no-children"] = f'<cib admin_epoch="{theirs}"/>'
     assert (give_way(other, 9), raising in other.ran) == (is_raised, is_raised)

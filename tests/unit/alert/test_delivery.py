@@ -15,7 +15,8 @@ from aiosmtpd.controller import Controller
 from kvmha import alert, system_log
 from kvmha.alert import Alert, channels
 from kvmha.host import Host
-from kvmha.tools import alert_conf
+from kvmha.store.files import ALERT_CONF, ALERT_PROGRAMS
+from tests.places import relocate
 
 FENCED = Alert(kind="fenced", subject="n2", sentence="fencing of n2: größer\n.\nthe end", facts={"rc": "0"})
 MSMTP = shutil.which("msmtp")
@@ -56,8 +57,8 @@ def machine(tmp_path, monkeypatch):
     host = Later()
     host.logged = []
     monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
-    monkeypatch.setattr(alert_conf, "CONFIGURATION", str(tmp_path / "alert.conf"))
-    monkeypatch.setattr(alert, "PROGRAMS_FOLDER", str(tmp_path / "alert.d"))
+    relocate(monkeypatch, ALERT_CONF, str(tmp_path / "alert.conf"))
+    relocate(monkeypatch, ALERT_PROGRAMS, str(tmp_path / "alert.d"))
     monkeypatch.setattr(system_log, "write", lambda _identifier, text, **_options: host.logged.append(text))
     host.configure = lambda *lines: (tmp_path / "alert.conf").write_text("\n".join(lines) + "\n")
     return host

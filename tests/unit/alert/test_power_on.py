@@ -11,6 +11,7 @@ from kvmha.alert import boot_loop, power_on, transient_standby
 from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.store.files import DRILL_OBSERVER
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon, crm_node, stonith_admin
 from tests.fakes import HANGS, FakeHost
@@ -436,5 +437,5 @@ def test_what_is_no_boot_loop(host, mocker, events, pause_s):
 def test_fencings_are_not_counted_while_a_drill_lasts(host, mocker, is_alive):
     boot_loop.note_drill(host)
     if is_alive:
-        host.processes[int(host.read(boot_loop.DRILL_FILE))] = ("kvmha", "drill", "at-node", "watch")
+        host.processes[int(host.read(DRILL_OBSERVER.path))] = ("kvmha", "drill", "at-node", "watch")
     assert fence_after(host, mocker, *TWICE, BY_CLUSTER) is is_alive

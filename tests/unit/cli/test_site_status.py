@@ -11,17 +11,17 @@ import pytest
 
 from kvmha.actions.status.status_page import render_page
 from kvmha.cli.main import main
-from kvmha.cluster.description import site_yaml, stored_description
-from kvmha.cluster.state import site_state
+from kvmha.cluster.description import stored_description
 from kvmha.policy import site_records
 from kvmha.policy.site import Pull, Rehearsal, Replica, SiteState
+from kvmha.store.files import SITE_RECORDS, SITE_YAML
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.pacemaker.cib import site_records as cib_records
 from tests.fakes import FakeHost
 from tests.unit.cluster.description.rooms import describe
 
-SITE_YAML = b"name: lyon\nbackup: {repository: /srv/copy}\nsite: {of: demo, repository: /srv/a, folder: /srv/site}\n"
+MACHINE = b"name: lyon\nbackup: {repository: /srv/copy}\nsite: {of: demo, repository: /srv/a, folder: /srv/site}\n"
 
 
 def machine(**changes):
@@ -42,8 +42,8 @@ def machine(**changes):
         copied_at=now - 60,
     )
     state = SiteState(replicas={"web1": web1, "db1": db1}, pull=Pull(at=now - 120, line_rate=6_250_000))
-    host.files[site_yaml.PATH] = SITE_YAML
-    host.files[site_state.PATH] = json.dumps(site_records.format_state(state)).encode()
+    host.files[SITE_YAML.path] = MACHINE
+    host.files[SITE_RECORDS.path] = json.dumps(site_records.format_state(state)).encode()
     return host
 
 
@@ -69,7 +69,7 @@ def test_a_fault_is_in_the_exit_code_the_json_and_the_page(capsys):
 
 def test_before_the_first_pull_there_is_no_replica(capsys):
     host = machine()
-    del host.files[site_state.PATH]
+    del host.files[SITE_RECORDS.path]
     assert main(["site", "status"], host) == 1
     assert (
         capsys.readouterr().out == "the repository of demo never answered\nno site replica yet (run kvmha site pull)\n"
@@ -82,9 +82,9 @@ def test_before_the_first_pull_there_is_no_replica(capsys):
 )
 def test_damaged_records_are_an_error_and_fail_their_collector(content, capsys):
     host = machine()
-    host.files[site_state.PATH] = content
+    host.files[SITE_RECORDS.path] = content
     assert main(["site", "status"], host) == 2
-    assert capsys.readouterr().err.startswith(f"kvmha: {site_state.PATH}: ")
+    assert capsys.readouterr().err.startswith(f"kvmha: {SITE_RECORDS.path}: ")
     assert main(["metrics", "--libvirt", "no"], host) == 0
     assert 'ha_cluster_scrape_success{collector="protection"} 0.0' in capsys.readouterr().out
 

@@ -11,6 +11,7 @@ from kvmha.firmware import copies, paths, state
 from kvmha.firmware.state import FirmwareError, GuestFirmware
 from kvmha.host import CommandTimeout
 from kvmha.policy import firmware_copies
+from kvmha.store.files import FIRMWARE_COPIES
 from kvmha.tools.libvirt.node_files import Folder
 from tests.fakes import HANGS, FakeHost
 
@@ -142,7 +143,7 @@ def test_the_state_of_a_guest_that_was_started_by_hand_is_not_spread(cluster):
         cluster.firmware("n2").copy_own(is_trusted=False)
     assert cluster.record == before
     assert cluster.start("n2") == ("sealed", False)
-    replaced = cluster.hosts["n2"].files[f"{copies.FOLDER}/{UUID}/replaced.tar.gz"]
+    replaced = cluster.hosts["n2"].files[f"{FIRMWARE_COPIES.path}/{UUID}/replaced.tar.gz"]
     assert copies.unpack(replaced)[TPM].endswith(b"empty")
 
 
@@ -170,7 +171,7 @@ def test_a_guest_that_was_stopped_before_the_upgrade_gets_the_files_of_the_node_
 def test_a_copy_that_is_not_whole_does_not_count_and_is_sent_again(cluster, damage):
     cluster.run("n1", "first")
     cluster.run("n1", "second")
-    path = f"{copies.FOLDER}/{UUID}/{cluster.record.generation}.tar.gz"
+    path = f"{FIRMWARE_COPIES.path}/{UUID}/{cluster.record.generation}.tar.gz"
     files = cluster.hosts["n2"].files
     files[path] = damage(files[path])
     cluster.offline = {"n1", "n3"}
@@ -193,7 +194,7 @@ def test_few_copies_are_kept_and_an_unchanged_state_makes_none(cluster):
     cluster.run("n1", "14")
     assert cluster.record == before
     for host in cluster.hosts.values():
-        assert len(copies.parse_generations(host.list_names(f"{copies.FOLDER}/{UUID}"))) == copies.KEPT
+        assert len(copies.parse_generations(host.list_names(f"{FIRMWARE_COPIES.path}/{UUID}"))) == copies.KEPT
 
 
 @pytest.mark.parametrize("seed", range(30))
@@ -247,7 +248,7 @@ def test_a_state_that_lacks_a_file_does_not_replace_the_whole_copy(cluster):
     assert cluster.start("n2") == ("first", False)
 
 
-@pytest.mark.parametrize("folder", [paths.NVRAM_FOLDER, copies.FOLDER])
+@pytest.mark.parametrize("folder", [paths.NVRAM_FOLDER, FIRMWARE_COPIES.path])
 def test_the_copy_of_a_stop_gives_up_on_a_disk_that_hangs(cluster, folder):
     cluster.run("n1", "first")
     files = cluster.hosts["n1"].files
@@ -277,7 +278,7 @@ def test_copies_that_arrive_incomplete_do_not_push_out_the_whole_one(cluster, mo
     assert cluster.start("n2") == ("first", True)
 
 
-@pytest.mark.parametrize("folder", [paths.NVRAM_FOLDER, copies.FOLDER])
+@pytest.mark.parametrize("folder", [paths.NVRAM_FOLDER, FIRMWARE_COPIES.path])
 def test_a_start_gives_up_on_a_disk_that_answers_no_read(cluster, folder):
     cluster.run("n1", "first")
     files = cluster.hosts["n1"].files

@@ -9,12 +9,14 @@ import pytest
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.nodes import lock
+from kvmha.store.files import DRILL_LOCK, DRILL_RUNNER
+from tests.places import relocate
 
 
 @pytest.fixture
 def host(tmp_path, monkeypatch):
-    monkeypatch.setattr(lock, "LOCK_FILE", str(tmp_path / "lock"))
-    monkeypatch.setattr(lock, "PID_FILE", str(tmp_path / "pid"))
+    relocate(monkeypatch, DRILL_LOCK, str(tmp_path / "lock"))
+    relocate(monkeypatch, DRILL_RUNNER, str(tmp_path / "pid"))
     return Host()
 
 

@@ -7,7 +7,8 @@ import errno
 import pytest
 
 from kvmha.storage import definition_copies
-from kvmha.storage.definition_copies import PATH, SAVED_FOLDER
+from kvmha.storage.definition_copies import SAVED_FOLDER
+from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools.pacemaker import attrd_updater, guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from tests.fakes import FakeHost
@@ -109,5 +110,5 @@ def test_a_cluster_that_is_built_anew_leaves_the_copy_for_a_person():
 @pytest.mark.parametrize("instead", ['"format": 2', "damaged"])
 def test_a_file_of_another_format_is_not_used(instead):
     node = Node("n1")
-    node.write(PATH, node.read(PATH).replace('"format": 1', instead))
+    node.write(DEFINITION_COPY.path, node.read(DEFINITION_COPY.path).replace('"format": 1', instead))
     assert node.find(make_cib(11)) is None

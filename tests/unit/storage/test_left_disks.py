@@ -9,6 +9,7 @@ import pytest
 from kvmha.ocf.agent import OcfError
 from kvmha.resources.virtual_domain import disk_record
 from kvmha.storage import left_disks
+from kvmha.store.files import LEFT_DISKS
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from tests.fakes import HANGS, FakeHost
@@ -53,16 +54,16 @@ def test_a_configuration_that_goes_back_marks_nothing():
 @pytest.mark.parametrize("text", ["", "[]", '{"format": 1, "marks": [{}]}', '{"format": 2, "marks": 1}'])
 def test_a_damaged_or_newer_file_stands_in_no_start_s_way(text):
     host = FakeHost()
-    host.write(left_disks.PATH, text)
+    host.write(LEFT_DISKS.path, text)
     assert left_disks.find(host, XML) == []
 
 
 def test_a_file_that_hangs_is_not_replaced_and_the_new_mark_is_published(monkeypatch):
     host = FakeHost()
-    host.files[left_disks.PATH] = HANGS
+    host.files[LEFT_DISKS.path] = HANGS
     published = []
     monkeypatch.setattr(left_disks.attrd_updater, "query_all", lambda *_, **__: {})
     monkeypatch.setattr(left_disks.attrd_updater, "write", lambda _host, name, *_, **__: published.append(name))
     marks = left_disks.compare(BEFORE, AFTER)
     assert left_disks.keep(host, marks) == marks
-    assert (host.files[left_disks.PATH], published) == (HANGS, [left_disks.ATTRIBUTE])
+    assert (host.files[LEFT_DISKS.path], published) == (HANGS, [left_disks.ATTRIBUTE])

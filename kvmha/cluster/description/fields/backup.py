@@ -7,7 +7,7 @@ from typing import Any
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.records import Retention
 from kvmha.cluster.description.yaml_reader import Field, flag_field, number_field
-from kvmha.policy.backup_plan import PASSWORD_FILE
+from kvmha.store.files import BACKUP_KEY
 
 DURATION = "a number with its unit, such as 30m, 24h or 7d"
 
@@ -70,7 +70,7 @@ BACKUP = (
     Field(
         name="password_file",
         parse=parsers.absolute_path,
-        default=PASSWORD_FILE,
+        default=BACKUP_KEY.path,
         help="The file with the password of the repositories, the same on every node, and readable by root alone. "
         "Without it no backup can be read: keep a copy outside of the cluster.",
         expects="an absolute path",

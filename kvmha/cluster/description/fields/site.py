@@ -6,7 +6,7 @@ from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.backup import REPOSITORY, duration_field
 from kvmha.cluster.description.fields.keys import GUEST_NAME, NETWORK_NAME
 from kvmha.cluster.description.yaml_reader import Field, flag_field
-from kvmha.policy.backup_plan import PASSWORD_FILE
+from kvmha.store.files import BACKUP_KEY
 
 CLUSTER_NAME = "at most 32 letters, digits, _ and -"
 
@@ -41,7 +41,7 @@ SITE = (
     Field(
         name="password_file",
         parse=parsers.absolute_path,
-        default=PASSWORD_FILE,
+        default=BACKUP_KEY.path,
         help="The file with the password of that repository.",
         expects="an absolute path",
     ),

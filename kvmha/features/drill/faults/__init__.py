@@ -6,11 +6,8 @@ from kvmha.features.drill.faults.corosync_links import find_interfaces, read_lin
 from kvmha.features.drill.faults.host import ANSWER_DELAY_S
 from kvmha.features.drill.faults.node_fault import (
     GRACE_S,
-    LOG,
     OUTLIVE_BOOT,
     PLANS,
-    STATE,
-    STATES,
     UNIT,
     InjectedFault,
     find_fault,
@@ -23,11 +20,8 @@ from kvmha.features.drill.faults.plan import NFT_TABLE, Fault, FaultPlan
 __all__ = [
     "ANSWER_DELAY_S",
     "GRACE_S",
-    "LOG",
     "OUTLIVE_BOOT",
     "PLANS",
-    "STATE",
-    "STATES",
     "NFT_TABLE",
     "UNIT",
     "Fault",

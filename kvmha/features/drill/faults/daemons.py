@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 
 from kvmha.errors import UserError
 from kvmha.features.drill.catalogue import PACEMAKER_DAEMONS
 from kvmha.features.drill.faults.plan import (
-    AGENT_KILLED_FILE,
     COMMAND_TIMEOUT_S,
     Fault,
     FaultPlan,
@@ -20,6 +18,7 @@ from kvmha.host import SIGKILL, Host
 from kvmha.policy.formats import format_list
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about
+from kvmha.store.files import KILLED_AGENT
 from kvmha.tools.linux import processes
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import systemctl
@@ -92,7 +91,7 @@ def _plan_agent_kill(action: str) -> Callable[[Host, Fault], FaultPlan]:
         return FaultPlan(
             act=background_argv(fault, *argv),
             undo=(stop_background_argv(),),
-            keep=(AGENT_KILLED_FILE, ""),
+            keep=(KILLED_AGENT.path, ""),
             then_kill_guest=action in ACTIONS_AFTER_FAILURE,
             message=f"the agent of {fault.name_of_guest} will be killed in its next {action}",
         )
@@ -127,7 +126,7 @@ def kill_agent_in_action(host: Host, guest: str, action: str) -> float:
             if now - first_seen.setdefault(pid, now) <= WATCHED_AGE_S and is_agent(host, pid, guest, action):
                 at = host.wall_clock()
                 host.kill(pid, SIGKILL, still=lambda pid=pid: is_agent(host, pid, guest, action), wait=1.0)  # type: ignore[misc]
-                host.write(AGENT_KILLED_FILE, json.dumps({"at": at, "pid": pid}))
+                KILLED_AGENT.write(host, {"at": at, "pid": pid})
                 return at
         first_seen = {pid: first_seen[pid] for pid in alive}
         host.sleep(POLL_INTERVAL_S)
@@ -144,10 +143,7 @@ def is_agent(host: Host, pid: int, guest: str, action: str) -> bool:
 
 def read_kill_time(host: Host) -> float | None:
     """Return when the last agent was killed in this drill; None if none was."""
-    try:
-        return float(json.loads(host.read(AGENT_KILLED_FILE))["at"])
-    except (OSError, ValueError, KeyError, TypeError):
-        return None
+    return KILLED_AGENT.read(host, lambda values: float(values["at"]))
 
 
 PLANS: dict[str, Callable[[Host, Fault], FaultPlan]] = {

@@ -7,7 +7,6 @@ it if the reboot reverts the fault as well, and elsewhere if not.
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 from kvmha.errors import UserError, no_such
@@ -15,7 +14,6 @@ from kvmha.features.drill.faults import daemons, load, network, storage
 from kvmha.features.drill.faults import host as of_host
 from kvmha.features.drill.faults.plan import (
     COMMAND_TIMEOUT_S,
-    FOLDER,
     WORK_UNIT,
     Fault,
     FaultPlan,
@@ -26,20 +24,15 @@ from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import own_name
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.file_row import File
+from kvmha.store.files import DRILL_FAULT, DRILL_INPUT, DRILL_LOG, LASTING_DRILL_FAULT
+from kvmha.store.row import Unreadable
 from kvmha.tools.systemd import systemctl
 
-STATE = f"{FOLDER}/drill.json"
-LASTING_STATE = "/var/lib/kvmha/drill-at-node.json"
-"""The same for a fault that outlives a boot."""
-
-STATES = frozenset({STATE, LASTING_STATE})
+STATES = (DRILL_FAULT, LASTING_DRILL_FAULT)
 
 OUTLIVE_BOOT = frozenset({"split-brain"})
 """Faults that a boot does not undo, while the timer that would is gone with it."""
-
-LOG = f"{FOLDER}/drill.log"
-INPUT_FILE = f"{FOLDER}/drill.given"
-"""What a command that is made late reads."""
 
 UNIT = "kvmha-drill-undo"
 LATE_UNIT = "kvmha-drill-late"
@@ -78,7 +71,7 @@ def plan_fault(host: Host, node: str, fault: Fault) -> FaultPlan:
         raise UserError(f"wrong node: {name} (the fault is for {node})")
     state = _find_state_file(host)
     if state:
-        raise UserError(about(node, f"already in a drill: {state}"), advise("kvmha drill abort", "ends it"))
+        raise UserError(about(node, f"already in a drill: {state.path}"), advise("kvmha drill abort", "ends it"))
     if fault.name not in PLANS:
         raise no_such("fault", fault.name, PLANS)
     plan = PLANS[fault.name](host, fault)
@@ -97,7 +90,7 @@ def inject_fault(host: Host, node: str, fault: Fault) -> InjectedFault:
             host.write(plan.keep[0], plan.keep[1], mode=0o600)
         end = fault.at + fault.hold_s if plan.is_timed else 0.0
         state = {"id": fault.id, "fault": fault.name, "undo": plan.undo, "at": fault.at, "until": end}
-        host.write(LASTING_STATE if fault.name in OUTLIVE_BOOT else STATE, json.dumps(state))
+        (LASTING_DRILL_FAULT if fault.name in OUTLIVE_BOOT else DRILL_FAULT).write(host, state)
         _set_timer(host, fault)
     try:
         return _execute(host, fault, plan)
@@ -106,20 +99,22 @@ def inject_fault(host: Host, node: str, fault: Fault) -> InjectedFault:
         raise
 
 
-def _find_state_file(host: Host) -> str:
-    """Return the path of the file that says how this node is in a drill, or nothing."""
-    return next((path for path in STATES if host.exists(path)), "")
+def _find_state_file(host: Host) -> File | None:
+    """Return the file that says how this node is in a drill."""
+    return next((file for file in STATES if file.exists(host)), None)
 
 
 def _execute(host: Host, fault: Fault, plan: FaultPlan) -> InjectedFault:
     if fault.name == "hang":
         # Its folder may not be there yet after a boot.
-        host.write(LOG, "")
-        host.start("/bin/sh", "-c", of_host.HANG.format(breath=of_host.ANSWER_DELAY_S, hold=fault.hold_s), log=LOG)
+        DRILL_LOG.write_text(host)
+        host.start(
+            "/bin/sh", "-c", of_host.HANG.format(breath=of_host.ANSWER_DELAY_S, hold=fault.hold_s), log=DRILL_LOG.path
+        )
         return InjectedFault(at=host.wall_clock() + of_host.ANSWER_DELAY_S, message=plan.message)
     if plan.is_late:
-        host.write(INPUT_FILE, plan.given)
-        argv = ("sh", "-c", f'exec "$@" <{INPUT_FILE}', "late", *plan.act)
+        host.write(DRILL_INPUT.path, plan.given)
+        argv = ("sh", "-c", f'exec "$@" <{DRILL_INPUT.path}', "late", *plan.act)
         late = systemctl.transient_argv(LATE_UNIT)
         if plan.is_timed:
             host.run(*late, *argv, timeout=COMMAND_TIMEOUT_S)
@@ -153,20 +148,13 @@ def find_fault(host: Host) -> tuple[str, ...]:
     return (str(saved["fault"]),) if saved is not None else ()
 
 
-def _read_state(host: Host, path: str) -> Any:
+def _read_state(host: Host, file: File | None) -> Any:
     """Return the content of a state file; None if there is no such file. Raises UserError."""
     try:
-        return json.loads(host.read(path)) if path else None
-    except FileNotFoundError:
-        return None
-    except ValueError as error:
-        raise UserError(
-            about(
-                path,
-                f"cannot read: {error}; a drill's fault may still be active"
-                " (look for it with nft list ruleset and systemctl status)",
-            )
-        ) from None
+        return file.read(host, dict) if file else None
+    except Unreadable as error:
+        remedy = "look for it with nft list ruleset and systemctl status"
+        raise UserError(f"{error}; a drill's fault may still be active ({remedy})") from None
 
 
 def revert_fault(host: Host) -> tuple[str, ...]:
@@ -176,7 +164,7 @@ def revert_fault(host: Host) -> tuple[str, ...]:
     """
     state = _find_state_file(host)
     saved = _read_state(host, state)
-    if saved is None:
+    if state is None or saved is None:
         return ()
     now = host.wall_clock()
     if saved.get("at", 0.0) <= now < saved.get("until", 0.0):
@@ -190,7 +178,7 @@ def revert_fault(host: Host) -> tuple[str, ...]:
             failed = failed or CommandError(tuple(argv), f"exited with {done.rc}: {done.err.strip()[-160:]}")
     if failed is not None:
         raise failed
-    host.remove(state)
+    state.remove(host)
     _stop_timer(host)
     return (str(saved["fault"]),)
 

@@ -18,12 +18,6 @@ NFT_TABLE = "kvmha_drill"
 WORK_UNIT = "kvmha-drill-work"
 """The service in which something is done to the node for as long as the fault lasts."""
 
-FOLDER = "/run/kvmha"
-"""A reboot forgets what lies here, and undoes by itself what it is about."""
-
-AGENT_KILLED_FILE = f"{FOLDER}/drill-hunt.json"
-"""When an agent was met and killed, for the node that ordered it."""
-
 DEFAULT_SIZE_MIB = 256
 
 

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import (
     COMMAND_TIMEOUT_S,
-    FOLDER,
     Fault,
     FaultPlan,
     background_argv,
@@ -20,6 +19,7 @@ from kvmha.nodes import own_name
 from kvmha.policy.peer_data import is_same_node
 from kvmha.policy.replica import PRIMARY
 from kvmha.remedy import about
+from kvmha.store.files import DRILL_TABLE
 from kvmha.tools import drbd
 from kvmha.tools.block import dmsetup
 from kvmha.tools.drbd import drbd_conf
@@ -67,8 +67,6 @@ done
 """What is sent by these ways does not leave, and nobody hears an answer. Routing rules are in every kernel, tables of
 nftables not in that of User Mode Linux. DRBD goes on trying where a network is unreachable, and gives a peer up where
 packets are swallowed, since that reads as an invalid argument (drbd_try_connect in drivers/block/drbd)."""
-
-SAVED_TABLE = f"{FOLDER}/drill.table"
 
 
 SPLIT = """\
@@ -196,8 +194,8 @@ def _disk_error(host: Host, fault: Fault) -> FaultPlan:
     attach = ("sh", "-c", ATTACH, "attach", *_attached_volumes(host))
     return FaultPlan(
         act=dmsetup.fail_requests_argv(name),
-        keep=(SAVED_TABLE, table),
-        undo=(*dmsetup.restore_table_argvs(name, SAVED_TABLE), attach),
+        keep=(DRILL_TABLE.path, table),
+        undo=(*dmsetup.restore_table_argvs(name, DRILL_TABLE.path), attach),
         message=f"{fault.path} returns an error for every request",
     )
 

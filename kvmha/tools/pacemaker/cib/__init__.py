@@ -20,6 +20,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.policy.booleans import is_true
 from kvmha.remedy import about
+from kvmha.store.files import CIB_DRAFTS
 from kvmha.tools.pacemaker import node_clocks
 from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status, stale_history, stay_constraint
 from kvmha.tools.pacemaker.cib.reader import Reader
@@ -315,7 +316,7 @@ def make_patch(host: Host, before: str, after: str) -> str:
     """Return the patch that makes the second CIB of the first, for cibadmin --patch; empty for none."""
     import os
 
-    paths = [f"{DRAFT_FOLDER}/cib-{os.getpid()}-{label}.xml" for label in ("before", "after")]
+    paths = [f"{CIB_DRAFTS.path}/cib-{os.getpid()}-{label}.xml" for label in ("before", "after")]
     try:
         for path, text in zip(paths, (before, after)):
             # A CIB holds the passwords of the fence devices.
@@ -325,6 +326,3 @@ def make_patch(host: Host, before: str, after: str) -> str:
     finally:
         for path in paths:
             host.remove(path)
-
-
-DRAFT_FOLDER = "/run/kvmha"

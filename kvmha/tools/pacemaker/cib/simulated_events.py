@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.store.files import GUEST_CONFIGS
 from kvmha.tools.pacemaker.cib.editor import find_or_add_section, set_value, unused_id
 
 TYPE_CHECKING = False
@@ -111,7 +112,7 @@ def add_guest(root: Element, name: str, utilization: dict[str, int], priority: i
     for attribute, value in (("class", "ocf"), ("provider", "kvmha"), ("type", "VirtualDomain")):
         primitive.set(attribute, value)
     find_or_add_section(root, "resources").append(primitive)
-    set_value(root, primitive, "instance_attributes", "config", f"/etc/kvmha/guests/{name}.xml")
+    set_value(root, primitive, "instance_attributes", "config", GUEST_CONFIGS.entry(name).path)
     set_value(root, primitive, "meta_attributes", "allow-migrate", "true")
     if priority:
         set_value(root, primitive, "meta_attributes", "priority", str(priority))

@@ -16,7 +16,9 @@ from kvmha.host import Completed, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import CHANGE, CONTROL, DRAIN, MIGRATE, READ, STOP
+from kvmha.store.files import OWN_CLAIMS, TASK_LOCKS, TASKS
 from kvmha.tools.pacemaker import cib
+from tests.places import relocate
 from tests.unit.fixed_cib import (
     WritableCib,
 )
@@ -43,8 +45,8 @@ class OneAttribute(Machine):
 
 @pytest.fixture
 def host(tmp_path, monkeypatch):
-    for module, name in ((tasks, "FOLDER"), (tasks, "LOCKS"), (claims, "FILE")):
-        monkeypatch.setattr(module, name, str(tmp_path / name))
+    for row, name in ((TASKS, "tasks"), (TASK_LOCKS, "locks"), (OWN_CLAIMS, "claims.json")):
+        relocate(monkeypatch, row, tmp_path / name)
     return Machine()
 
 
@@ -152,7 +154,7 @@ def test_a_command_under_nohup_outlives_its_terminal(host):
 
 
 def test_old_tasks_go_and_those_of_timers_displace_no_other(host, monkeypatch):
-    monkeypatch.setattr(tasks, "MOST_TASKS", 2)
+    monkeypatch.setitem(vars(TASKS), "most_entries", 2)
     with operate(host, "long verb", "web1"):
         for is_background in (False, True):
             for number in range(4):
@@ -164,7 +166,7 @@ def test_old_tasks_go_and_those_of_timers_displace_no_other(host, monkeypatch):
 def test_a_task_has_no_error_message_and_drives_no_terminal(host, capsys):
     with pytest.raises(UserError):
         run(host, "\x1b[2J[red]", then=fail(UserError("rest:https://me:secret@server"), proceeds=False))
-    host.write(f"{tasks.FOLDER}/people/damaged.json", "{")
+    host.write(f"{TASKS.path}/people/damaged.json", "{")
     assert main(["tasks", "--here"], host) == main(["tasks", "--here", "--json"], host) == 0
     out = capsys.readouterr().out
     assert "other verb ?[2J[red]  refused" in out

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.actions.replication import last_equal
 from kvmha.host import CommandTimeout
 from kvmha.policy import peer_data
 from kvmha.resources.drbd import local_replica, peer_data_store
+from kvmha.store.files import LAST_EQUAL
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints
 from tests.unit.actions.replication.drbd_node import (
     CONNECT,
@@ -24,7 +24,7 @@ from tests.unit.actions.replication.drbd_node import (
 
 def test_promote_says_what_may_be_lost_and_does_nothing_by_itself(host, capsys):
     alone(host)
-    host.write(last_equal.PATH, '{"format": 1, "times": {"r1": {"n2": 400.0}}}')
+    host.write(LAST_EQUAL.path, '{"format": 1, "times": {"r1": {"n2": 400.0}}}')
     assert run(host, "promote", "r1") == 1
     out = capsys.readouterr().out
     assert "n2" in out

@@ -15,7 +15,7 @@ from kvmha.cluster.downtime.drill_records import DrillOrder
 from kvmha.errors import UserError
 from kvmha.features.drill import faults, preparation
 from kvmha.host import SIGTERM
-from kvmha.nodes import lock
+from kvmha.store.files import DRILL_FAULT, DRILL_RUNNER
 from kvmha.tools import ssh
 from tests.fakes import FakeHost
 
@@ -32,7 +32,7 @@ class Node(FakeHost):
     def __init__(self, words=DRILL):
         super().__init__()
         self.files["/proc/sys/kernel/hostname"] = b"n1\n"
-        self.files[lock.PID_FILE] = str(RUNNER).encode()
+        self.files[DRILL_RUNNER.path] = str(RUNNER).encode()
         self.processes[RUNNER] = words
         self.commands[AT_NODE] = '{"undone": ["link-cut"]}'
 
@@ -72,8 +72,8 @@ def test_a_drill_is_ended_at_once_in_whatever_it_is_doing(capsys, state, words):
 
 def test_a_runner_that_has_only_just_begun_is_found(capsys):
     host = Node()
-    del host.files[lock.PID_FILE]
-    host.after(3.0, lambda: host.files.update({lock.PID_FILE: str(RUNNER).encode()}))
+    del host.files[DRILL_RUNNER.path]
+    host.after(3.0, lambda: host.files.update({DRILL_RUNNER.path: str(RUNNER).encode()}))
     assert main(["drill", "abort"], host) == 0
     assert host.killed == [(RUNNER, SIGTERM)]
 
@@ -88,7 +88,7 @@ def test_a_runner_that_has_only_just_begun_is_found(capsys):
 )
 def test_nobody_else_is_ended(capsys, told, process):
     host = Node(process)
-    host.files[lock.PID_FILE] = told
+    host.files[DRILL_RUNNER.path] = told
     assert main(["drill", "abort"], host) == 2
     assert host.killed == []
     assert "the drill did not end within 180 s" in capsys.readouterr().err
@@ -97,17 +97,17 @@ def test_nobody_else_is_ended(capsys, told, process):
 def test_a_runner_says_who_it_is_for_as_long_as_it_runs(monkeypatch, capsys):
     host = Node()
     host.processes.clear()
-    del host.files[lock.PID_FILE]
+    del host.files[DRILL_RUNNER.path]
     seen = []
 
     def asked(_args, host):
-        seen.append(host.read(lock.PID_FILE))
+        seen.append(host.read(DRILL_RUNNER.path))
         raise UserError("the cluster is away")
 
     monkeypatch.setattr(preparation, "prepare_drill", asked)
     assert main(["drill", "run", "link-cut", "--node", "n2"], host) == 2
     assert seen == [str(os.getpid())]
-    assert lock.PID_FILE not in host.files
+    assert DRILL_RUNNER.path not in host.files
 
 
 def test_a_terminal_that_has_gone_ends_no_drill(monkeypatch):
@@ -128,7 +128,7 @@ def test_a_terminal_that_has_gone_ends_no_drill(monkeypatch):
 def test_an_abort_prints_json_and_its_dry_run_changes_nothing(capsys, is_dry_run):
     host = Node()
     drill_store.record_step(host, "d1", drill_store.STRUCK, CUT, pid=RUNNER)
-    host.files[faults.STATE] = b'{"fault": "cpu-load", "undo": []}'
+    host.files[DRILL_FAULT.path] = b'{"fault": "cpu-load", "undo": []}'
     host.commands["systemctl", "stop", f"{faults.UNIT}.timer"] = ""
     files = dict(host.files)
     assert main(["drill", "abort", "--json", *(["--dry-run"] if is_dry_run else [])], host) == 0

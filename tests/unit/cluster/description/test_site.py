@@ -10,6 +10,7 @@ from kvmha.cluster.description import cluster_yaml, site_yaml, stored_descriptio
 from kvmha.cluster.state.cluster_source import list_secret_files
 from kvmha.errors import UserError
 from kvmha.policy.site import Replica, SiteState
+from kvmha.store.files import SITE_YAML
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import site_records
 from tests.fakes import FakeHost
@@ -31,7 +32,7 @@ def mistakes(read):
 
 def read_machine(text):
     host = FakeHost()
-    host.files[site_yaml.PATH] = text.encode()
+    host.files[SITE_YAML.path] = text.encode()
     return site_yaml.read(host)
 
 
@@ -100,7 +101,7 @@ def test_the_site_of_a_single_machine(text, expected):
     ],
 )  # fmt: skip
 def test_a_site_yaml_that_lacks_a_part_is_refused_with_its_path(text):
-    with pytest.raises(UserError, match=site_yaml.PATH):
+    with pytest.raises(UserError, match=SITE_YAML.path):
         read_machine(text)
 
 

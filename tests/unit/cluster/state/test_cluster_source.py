@@ -6,16 +6,12 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cluster.description import stored_description
-from kvmha.cluster.state.cluster_source import (
-    DESCRIPTION,
-    read_applied_description,
-    read_node_description,
-    with_fence_times,
-)
+from kvmha.cluster.state.cluster_source import read_applied_description, read_node_description, with_fence_times
 from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.errors import UserError
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.store.files import CLUSTER_YAML
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import parse_tree
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent, parse_time
@@ -103,7 +99,7 @@ CIB = (
 def test_a_node_s_own_description_is_taken_if_it_is_that_of_the_cluster(cluster, text, limit, unread):
     host = FakeHost()
     if text is not None:
-        host.files[DESCRIPTION] = text.encode()
+        host.files[CLUSTER_YAML.path] = text.encode()
     wanted, said = read_node_description(host, parse_tree(CIB % cluster))
     assert (wanted.guests[0].recovery_limit if wanted else None) == limit
     assert unread in " ".join(said)

@@ -8,12 +8,13 @@ import time
 import pytest
 
 from kvmha.cluster.state import preconditions
-from kvmha.cluster.state.preconditions import CONFIGURATION_FILE, Preconditions
+from kvmha.cluster.state.preconditions import Preconditions
 from kvmha.errors import UserError
 from kvmha.host import CommandTimeout, Host
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
+from kvmha.store.files import DRILL_CONF
 from tests.fakes import FakeHost
 
 QUIET = ClusterSnapshot()
@@ -21,7 +22,7 @@ QUIET = ClusterSnapshot()
 
 def of_file(text):
     host = FakeHost()
-    host.files[CONFIGURATION_FILE] = text.encode()
+    host.files[DRILL_CONF.path] = text.encode()
     return preconditions.read_preconditions(host)
 
 
@@ -44,14 +45,14 @@ def test_the_file_demands_and_the_command_line_comes_before_it():
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("windows 22:00-04:00", f"{CONFIGURATION_FILE}:1: invalid setting: windows 22:00-04:00"),
-        ("\nwindow", f"{CONFIGURATION_FILE}:2: invalid setting: window"),
+        ("windows 22:00-04:00", f"{DRILL_CONF.path}:1: invalid setting: windows 22:00-04:00"),
+        ("\nwindow", f"{DRILL_CONF.path}:2: invalid setting: window"),
         (
             "window at night",
-            f"{CONFIGURATION_FILE}: window: invalid time: at night (expected HH:MM-HH:MM, as 22:00-04:00)",
+            f"{DRILL_CONF.path}: window: invalid time: at night (expected HH:MM-HH:MM, as 22:00-04:00)",
         ),
-        ("backup-age never", f"{CONFIGURATION_FILE}: backup-age: invalid number of hours: never"),
-        ("backup-age 0", f"{CONFIGURATION_FILE}: backup-age: invalid number of hours: 0"),
+        ("backup-age never", f"{DRILL_CONF.path}: backup-age: invalid number of hours: never"),
+        ("backup-age 0", f"{DRILL_CONF.path}: backup-age: invalid number of hours: 0"),
     ],
 )
 def test_a_demand_that_is_not_understood_is_named(text, message):
@@ -111,6 +112,6 @@ def test_a_cluster_that_makes_backups_says_itself_whether_they_are_fresh():
 
 def test_a_value_that_is_not_utf_8_is_refused():
     host = FakeHost()
-    host.files[preconditions.CONFIGURATION_FILE] = "# für alle\nbackup-file /srv/büro\n".encode("latin-1")
+    host.files[DRILL_CONF.path] = "# für alle\nbackup-file /srv/büro\n".encode("latin-1")
     with pytest.raises(UserError, match=":2: not UTF-8"):
         preconditions.read_preconditions(host)

@@ -6,6 +6,7 @@ import pytest
 
 from kvmha.cluster.state import steady_clock
 from kvmha.policy.units import DAY_S
+from kvmha.store.files import CLOCK_JUMPS, CLOCK_NOTED
 from tests.fakes import FakeHost
 
 KEPT_S = 7 * DAY_S
@@ -28,7 +29,7 @@ class Machine(FakeHost):
     def reboot(self, off_s):
         self.zero += self.clock + off_s
         self.clock = 0.0
-        self.remove(steady_clock.NOTED)
+        self.remove(CLOCK_NOTED.path)
         steady_clock.note(self)
 
     def find_doubt_s(self):
@@ -73,7 +74,7 @@ def test_a_reboot_is_no_jump_but_a_boot_into_another_year_is():
 @pytest.mark.parametrize("text", [b"", b"[]", b'{"at": "noon"}'])
 def test_a_damaged_note_is_replaced(text):
     host = Machine()
-    host.files[steady_clock.FILE] = text
+    host.files[CLOCK_JUMPS.path] = text
     host.jump(0)
     host.jump(DAY_S)
     assert host.find_doubt_s() == DAY_S

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kvmha.features.adopt import adopt_plan, adopt_steps
+from kvmha.store.files import ORIGINALS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor
 from tests.fakes import FakeHost
@@ -103,9 +104,7 @@ def test_what_the_agent_was_told_to_write_it_writes_under_the_name_that_counts()
 def test_what_an_earlier_version_wrote_down_is_read():
     host = FakeHost()
     old = {"resource": "web1", "agent": "ocf:heartbeat:VirtualDomain", "params": {"config": "/a.xml"}}
-    host.files[f"{adopt_steps.STATE_FOLDER}/web1.json"] = json.dumps(old).encode()
-    host.files[f"{adopt_steps.STATE_FOLDER}/web2.json"] = json.dumps(
-        {**old, "resource": "web2", "utilization": WRITTEN}
-    ).encode()
+    host.files[f"{ORIGINALS.path}/web1.json"] = json.dumps(old).encode()
+    host.files[f"{ORIGINALS.path}/web2.json"] = json.dumps({**old, "resource": "web2", "utilization": WRITTEN}).encode()
     assert adopt_steps.read_originals(host) == dict.fromkeys(("web1", "web2"), (old["agent"], old["params"]))
     assert adopt_steps.read_original_utilization(host) == {"web2": WRITTEN}

@@ -10,13 +10,14 @@ from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
-from kvmha.features.backup import backup_job, maintenance, node_work, schedule
+from kvmha.features.backup import backup_job, maintenance, schedule
 from kvmha.features.backup.schedule import BackupOutcome, InterruptedBackup, RunOrder
 from kvmha.host import CommandError
 from kvmha.policy.backup_records import ANSWERS, BackupRecord, ProofRecord
 from kvmha.policy.backup_upkeep import PRUNE_S
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.units import DAY_S
+from kvmha.store.files import BACKUP_LOCK
 from kvmha.tools.libvirt import LibvirtUnreachable
 from tests.unit.fixed_cib import (
     WritableCib,
@@ -50,7 +51,7 @@ class Cluster(WritableCib):
         self.answers["crm_attribute"] = self._set_mark
 
     def lock(self, path, *, timeout):
-        if path != node_work.LOCK:
+        if path != BACKUP_LOCK.path:
             return 2
         if self.is_locked:
             return None

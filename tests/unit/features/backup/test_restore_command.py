@@ -12,20 +12,20 @@ import pytest
 from kvmha.actions.admission import safety
 from kvmha.actions.backup_store import stored_disks as restore_module
 from kvmha.actions.backup_store.catalog import find_backups
-from kvmha.actions.command_frame import claims, tasks
 from kvmha.cli import backup_choice
 from kvmha.cli.main import main
 from kvmha.cluster.state import cluster_source
 from kvmha.features.restore import restore_folder
 from kvmha.host import CommandError
-from kvmha.nodes import lock
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.store.files import CLUSTER_LOCKS, OWN_CLAIMS, TASK_LOCKS, TASKS
 from kvmha.tools import libvirt, restic
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.qemu import qemu_nbd, qemu_process
 from kvmha.tools.qemu.qemu_block import BlockAccess
 from tests.backup_workplace import MIB
+from tests.places import relocate
 
 
 @pytest.fixture
@@ -34,8 +34,8 @@ def restore(workplace, monkeypatch, capsys):
     monkeypatch.setattr(restic.Restic.__init__, "__defaults__", (None, str(workplace.folder / "cache")))
 
     # The commands of other tests have a web1 too.
-    for module, name in ((tasks, "FOLDER"), (tasks, "LOCKS"), (claims, "FILE"), (lock, "FOLDER")):
-        monkeypatch.setattr(module, name, str(workplace.folder / f"{module.__name__}.{name}"))
+    for number, row in enumerate((TASKS, TASK_LOCKS, OWN_CLAIMS, CLUSTER_LOCKS)):
+        relocate(monkeypatch, row, workplace.folder / f"kept-{number}")
 
     def run(*options, guest="web1"):
         where = ("--repository", str(workplace.folder / "repository"))

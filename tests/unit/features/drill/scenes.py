@@ -9,7 +9,6 @@ from dataclasses import dataclass
 
 import pytest
 
-from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import (
     ELSEWHERE,
     EVERY,
@@ -25,6 +24,7 @@ from kvmha.features.drill import catalogue, effect, inject, level_check, revert,
 from kvmha.features.drill.cluster_watch import ClusterNames
 from kvmha.features.drill.context import DrillInputs
 from kvmha.nodes.access import NodeAccess
+from kvmha.store.files import DRILL_RECORDS
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.fakes import FakeHost
 
@@ -92,7 +92,7 @@ class ScriptedHost(FakeHost):
 
     def write(self, path, text, mode=0o644):
         super().write(path, text, mode)
-        if path.startswith(drill_store.FOLDER):
+        if path.startswith(DRILL_RECORDS.path):
             self.states.append(json.loads(text)["state"])
 
     def list_asked(self, verb):

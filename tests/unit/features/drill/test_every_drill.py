@@ -15,9 +15,11 @@ from kvmha.cluster.downtime.drill_records import AT_NODE, BROKEN, ENDURED, FENCE
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, drill_order, faults, orphaned, revert
 from kvmha.features.drill.faults import node_fault, storage
-from kvmha.features.drill.faults.plan import FOLDER, WORK_UNIT
+from kvmha.features.drill.faults.plan import WORK_UNIT
 from kvmha.nodes.access import NodeAccess
+from kvmha.store.files import DRILL_TABLE, RUN
 from tests.fakes import FakeHost
+from tests.places import FAULT_STATES
 from tests.unit.features.drill.faults.test_node_fault import Node, changes, struck
 from tests.unit.features.drill.scenes import EXPECTED, Scene, ScriptedHost, make_order, make_runner, scripted_nodes  # noqa: F401
 
@@ -97,7 +99,7 @@ REVERTED_BY = {
     f"--unit={node_fault.LATE_UNIT}": [f"systemctl stop {node_fault.LATE_UNIT}.timer {node_fault.LATE_UNIT}.service"],
     storage.SPLIT: [storage.GIVE_WAY],
     storage.BLOCK_ROUTES: [f"rule flush protocol {storage.DRILL_PROTOCOL}"],
-    "dmsetup wipe_table": [f"dmsetup load vg-r0 {storage.SAVED_TABLE}", "dmsetup resume"],
+    "dmsetup wipe_table": [f"dmsetup load vg-r0 {DRILL_TABLE.path}", "dmsetup resume"],
 }
 """By the words of a command whose effect lasts, those of the commands that end it."""
 
@@ -116,9 +118,9 @@ def test_whenever_a_node_s_own_half_dies_its_timer_has_the_commands_that_revert_
     host.ran.clear()
     faults.revert_fault(host)
     assert [words for words in wanted if not any(words in " ".join(argv) for argv in host.ran)] == []
-    assert not faults.STATES & host.files.keys()
+    assert not FAULT_STATES & host.files.keys()
     if name == "disk-error":
-        assert host.files[storage.SAVED_TABLE] == b"0 2048 linear 8:1 0\n"
+        assert host.files[DRILL_TABLE.path] == b"0 2048 linear 8:1 0\n"
 
 
 def test_a_node_s_fence_devices_are_reached_again_before_it_may_have_to_be_switched_on():
@@ -154,7 +156,7 @@ def test_a_cluster_that_is_too_small_to_be_parted_is_told_so(members, message):
 def test_what_a_reboot_does_not_revert_is_reverted_after_it_and_whoever_gave_the_node_up_takes_it_back():
     node = Node()
     struck(node, catalogue.SPLIT_BRAIN)
-    node.files = {path: text for path, text in node.files.items() if not path.startswith(FOLDER)}
+    node.files = {path: text for path, text in node.files.items() if not path.startswith(RUN)}
     assert faults.revert_fault(node) == (catalogue.SPLIT_BRAIN,)
     host = ScriptedHost({0: Scene(is_online=False), 50: Scene()})
     revert.revert_fault(NodeAccess(host, "n1"), make_order(catalogue.SPLIT_BRAIN))

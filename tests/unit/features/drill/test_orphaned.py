@@ -11,6 +11,7 @@ from kvmha.cluster.downtime.drill_records import ERROR, DrillOrder
 from kvmha.errors import UserError
 from kvmha.features.drill import orphaned, revert
 from kvmha.nodes.access import NodeAccess
+from kvmha.store.files import DRILL_UNDER_WAY
 from kvmha.tools import ssh
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from tests.fakes import FakeHost
@@ -53,7 +54,7 @@ def test_a_node_takes_its_own_drill_back_when_the_runner_dies(host):
     assert list(orphaned.guard_runner(NodeAccess(host, "n1"))) == ["drill d1: its process died: n2 has left standby"]
     assert host.clock - host.dies_at < 5
     assert not drill_store.find_unfinished(host)
-    assert drill_store.UNFINISHED_MARKER not in host.files
+    assert DRILL_UNDER_WAY.path not in host.files
 
 
 def test_the_end_of_such_a_drill_is_logged(host, monkeypatch):
@@ -78,11 +79,11 @@ def test_what_cannot_be_undone_yet_is_tried_again(host):
     drill_store.record_step(host, "d1", drill_store.STRUCK, DRAIN)
     host.commands[cib.query_argv()] = (102, "", "Could not connect")
     assert main(["drill", "at-node", "guard"], host) == 2
-    assert drill_store.UNFINISHED_MARKER in host.files
+    assert DRILL_UNDER_WAY.path in host.files
     host.commands[cib.query_argv()] = "<cib><configuration/><status/></cib>"
     assert main(["drill", "at-node", "guard"], host) == 0
     assert USE in host.ran
-    assert drill_store.UNFINISHED_MARKER not in host.files
+    assert DRILL_UNDER_WAY.path not in host.files
 
 
 @pytest.mark.parametrize("words", [["drill", "list"], ["drill", "history"], ["drill", "at-node", "guard"]])
@@ -111,7 +112,7 @@ def test_what_its_own_runner_could_not_undo_is_still_to_be_undone(host):
     drill_store.record_step(host, "d1", drill_store.STRUCK, DRAIN, pid=5)
     made = outcome("d1", order=DRAIN, result=ERROR, message="crm_attribute exited with 1")
     drill_store.record_outcome(host, made)
-    assert drill_store.UNFINISHED_MARKER in host.files
+    assert DRILL_UNDER_WAY.path in host.files
     assert [told["id"] for told in drill_store.find_unfinished(host)] == ["d1"]
     assert len(orphaned.revert_orphaned(NodeAccess(host, "n1"))) == 1
     assert not drill_store.find_unfinished(host)

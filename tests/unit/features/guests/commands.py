@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from unittest import mock
 
-from kvmha.actions.command_frame import tasks
 from kvmha.actions.guest_config import guest_store
 from kvmha.actions.images import examination, formats
 from kvmha.cli.main import main
 from kvmha.features.guests import remove
 from kvmha.policy.guest import GuestIdentity
 from kvmha.storage.copier import Piece
+from kvmha.store.files import TASKS
 from kvmha.tools.guest_images import boot_sectors
 from kvmha.tools.libvirt.definitions import KeptDomain
 from kvmha.tools.pacemaker import cib
@@ -65,7 +65,7 @@ def kept_domain(xml=XML, name="web1", **more):
 
 def files_of(host):
     """Return the files, with the journal of decisions, and without the tasks, which also a refused command writes."""
-    return {path: content for path, content in host.files.items() if not path.startswith(tasks.FOLDER)}
+    return {path: content for path, content in host.files.items() if not path.startswith(TASKS.path)}
 
 
 def refuses(host, capsys, *argv):

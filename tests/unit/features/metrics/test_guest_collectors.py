@@ -16,6 +16,7 @@ from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.resources.virtual_domain import migration_totals, started_domains
 from kvmha.resources.virtual_domain.started_domains import StartedDomain
+from kvmha.store.files import OUTAGES
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.statistics import DomainStatistics, StatisticsReader
 from tests.fakes import FakeHost
@@ -131,8 +132,8 @@ def test_outages_are_counted_by_cause_and_read_again_after_a_change(host):
     history = HistoryCollector()
 
     def store(*outages):
-        host.files[outage_history.STORE] = json.dumps({"until": 0, "outages": outages}).encode()
-        host.written[outage_history.STORE] = host.written.get(outage_history.STORE, 0) + 1
+        host.files[OUTAGES.path] = json.dumps({"until": 0, "outages": outages}).encode()
+        host.written[OUTAGES.path] = host.written.get(OUTAGES.path, 0) + 1
 
     outage = {"guest": "web1", "seconds": 12.0, "at": 1.0, "drill": outage_history.REAL_FAILURE}
     store(outage)

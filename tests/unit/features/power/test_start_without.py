@@ -7,8 +7,6 @@ import json
 import pytest
 
 from kvmha.actions.command_frame.frame import UnfinishedError
-from kvmha.alert import configuration_version
-from kvmha.cluster.state.cluster_source import BOOT_WAIT_FILE
 from kvmha.errors import UserError
 from kvmha.features.power import boot_wait, lone_replicas, shutdown
 from kvmha.features.power.cold_start import ColdStart
@@ -16,6 +14,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.cluster_snapshot import REPLICA, ClusterSnapshot, Node, ReplicaScore, Resource
 from kvmha.policy.cold_start import WAIT_S
 from kvmha.policy.data_loss import DataLoss
+from kvmha.store.files import COLD_START, SHUTDOWN_REQUEST, VERSION_RAISED
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.fencing import fence_agent
@@ -129,9 +128,9 @@ def booted(host):
     """The same after a shutdown; n2 and n3 were in standby, so that nothing switches them on."""
     standby = dict.fromkeys(("n2", "n3"), {"standby": "on"})  # noqa: RUF024 (never changed)
     host.write(CIB_FILE, trials.cib(trials.device("bmc", BMC), attributes=standby))
-    host.write(shutdown.MARK, "{}")
+    host.write(SHUTDOWN_REQUEST.path, "{}")
     for node in ("n2", "n3"):
-        host.commands[ssh.argv(node, "env", "LC_ALL=C", "test", "-e", configuration_version.RAISED)] = (1, "", "")
+        host.commands[ssh.argv(node, "env", "LC_ALL=C", "test", "-e", VERSION_RAISED.path)] = (1, "", "")
     return host
 
 
@@ -140,7 +139,7 @@ def wait(host):
     began = host.now()
     lines = [""]
     boot_wait.wait_at_boot(host, lines.append)
-    assert not host.exists(BOOT_WAIT_FILE)
+    assert not host.exists(COLD_START.path)
     assert (fence_agent.program_path(BMC),) not in host.ran
     return round(host.now() - began), lines[-1]
 
@@ -162,7 +161,7 @@ def test_a_node_does_not_wait_beside_a_cluster_that_runs(booted):
 
 
 def test_a_node_that_was_drained_alone_does_not_wait(booted):
-    booted.write(shutdown.MARK, '{"drains": true}')
+    booted.write(SHUTDOWN_REQUEST.path, '{"drains": true}')
     assert wait(booted) == (0, "")
 
 

@@ -7,7 +7,6 @@ import shlex
 
 import pytest
 
-from kvmha.cluster.description import site_yaml
 from kvmha.errors import UserError
 from kvmha.features.site import answer, arrival, watch
 from kvmha.features.site.link import COMMAND, Link, refuse_alive
@@ -17,6 +16,7 @@ from kvmha.policy.site_messages import Reply, Request, format_message, parse_mes
 from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import WATCH, Taken, Watch
 from kvmha.remedy import advise, remedies_of
+from kvmha.store.files import SITE_YAML
 from kvmha.tools import ssh
 from tests.fakes import FakeHost
 
@@ -104,7 +104,7 @@ def test_a_forced_command_takes_only_its_own_request():
 @pytest.mark.parametrize("question", [messages.LEAVE, messages.RESUME, messages.TELL, messages.GUESTS])
 def test_a_standby_does_nothing_that_it_is_asked(question):
     host = FakeHost()
-    host.write(site_yaml.PATH, "")
+    host.write(SITE_YAML.path, "")
     request = Request(question=question, sender="demo", receiver="lyon", taken=(WEB1,))
     assert "only reports which guests it has taken" in answer.answer(host, format_message(request), print).error
     assert not host.ran

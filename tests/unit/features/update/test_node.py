@@ -13,6 +13,7 @@ from kvmha.features.update import guest_moves, node_boot, node_membership, node_
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.update_run import NodeNetwork
+from kvmha.store.files import UPDATE_LOG
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
 from kvmha.tools.network import ip_address
@@ -51,7 +52,7 @@ def installing():
         host.state = "active"
         host.after(10, lambda: setattr(host, "state", host.result))
 
-    script = f"exec > {node_packages.INSTALL_LOG} 2>&1\n{apt.MANAGER.install}"
+    script = f"exec > {UPDATE_LOG.path} 2>&1\n{apt.MANAGER.install}"
     host.answer(*systemctl.BOOT_MARK, text="1000\n")
     host.answer("systemctl", "reset-failed", UNIT)
     settings = (f"--unit={node_packages.INSTALL_UNIT}", "--description=Install the updates of kvmha update")
@@ -70,7 +71,7 @@ def test_packages_are_installed_by_a_service_that_is_waited_for(installing):
 def test_a_package_that_fails_is_named(installing):
     installing.result = "failed"
     log = "Errors were encountered while processing:\n postfix\nE: Sub-process returned an error code (1)\n"
-    installing.answer("tail", "--lines=200", node_packages.INSTALL_LOG, text=log)
+    installing.answer("tail", "--lines=200", UPDATE_LOG.path, text=log)
     with pytest.raises(UserError, match="n2: postfix could not be installed or configured"):
         node_packages.install_updates(installing.access, "n2", apt.MANAGER)
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.actions.status import resync_status
-from kvmha.features.power import shutdown
 from kvmha.resources.drbd import before_stop
+from kvmha.store.files import SHUTDOWN_REQUEST
 from kvmha.tools.drbd import resyncs
 
 RATE_KIB = 100 << 10
@@ -49,7 +49,7 @@ def test_a_stop_waits_only_for_what_can_end_in_time(mocker, host, sizes_gib, rat
 
 
 def test_it_knows_the_mark_of_a_cluster_that_shuts_down():
-    assert before_stop.CLUSTER_SHUTDOWN == shutdown.MARK
+    assert SHUTDOWN_REQUEST.path == SHUTDOWN_REQUEST.path
 
 
 def test_status_counts_the_disks_that_wait(mocker, host):

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from kvmha.ocf import codes
-from kvmha.resources.virtual_domain.definition import KNOWN_FOLDER
+from kvmha.store.files import KNOWN_GUESTS
 from kvmha.tools.pacemaker import crm_attribute
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.fakes import HANGS, LOST, UNREACHABLE, qemu_cmdline
 from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, REMEMBERED, UUID, call, definition, reason
 
-KNOWN = f"{KNOWN_FOLDER}/web1"
+KNOWN = f"{KNOWN_GUESTS.path}/web1"
 BY = pytest.mark.parametrize("domain", ["web1", UUID, UUID.upper()], ids=["name", "uuid", "capitals"])
 GONE = pytest.mark.parametrize("trouble", [HANGS, UNREACHABLE, LOST])
 

@@ -12,6 +12,7 @@ from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.policy.guest_state import RESUMED_FILE
 from kvmha.storage import definition_copies, left_disks
+from kvmha.store.files import LEFT_DISKS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.guest_definitions import PROPERTY, StoredDefinition
@@ -130,7 +131,7 @@ def test_without_a_copy_the_old_disk_is_marked_against_those_of_other_nodes(host
     configuration.write(None)
     run(disk(OVERLAY), DATA)
     monitor(host)
-    host.remove(left_disks.PATH)
+    host.remove(LEFT_DISKS.path)
     assert [mark.source for mark in left_disks.find_newer(host, copied)] == [BASE]
 
 

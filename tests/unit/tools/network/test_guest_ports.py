@@ -8,6 +8,7 @@ import pytest
 
 from kvmha.host import CommandError
 from kvmha.policy.network_links import Link
+from kvmha.store.files import PORT_VLANS
 from kvmha.tools.network import guest_ports, rtnetlink
 from tests.fakes import FakeHost
 
@@ -63,7 +64,7 @@ def test_a_port_whose_vlans_cannot_be_set_leaves_again(host):
 
 @pytest.mark.parametrize(
     ("missing", "obstacle"),
-    [(guest_ports.VLANS, "its VLANs are not known"), (FILTERING, "br0 no longer filters VLANs")],
+    [(PORT_VLANS.path, "its VLANs are not known"), (FILTERING, "br0 no longer filters VLANs")],
 )
 def test_no_port_is_put_into_the_untagged_network(host, missing, obstacle):
     del host.files[missing]

@@ -8,14 +8,16 @@ import pytest
 
 from kvmha.errors import UserError
 from kvmha.features.drill import faults
-from kvmha.features.drill.faults import GRACE_S, STATES, UNIT, Fault, node_fault
+from kvmha.features.drill.faults import GRACE_S, UNIT, Fault
 from kvmha.features.drill.faults.daemons import PACEMAKER_DAEMONS
 from kvmha.host import CommandError
+from kvmha.store.files import DRILL_INPUT, DRILL_LOG
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeHost, qemu_cmdline
+from tests.places import FAULT_STATES
 
 CONF = b"""
 totem {
@@ -61,7 +63,7 @@ class Node(FakeHost):
 
     def run(self, *argv, given="", **options):
         self.given[argv] = given
-        self.state_at[argv] = bool(STATES & self.files.keys())
+        self.state_at[argv] = bool(FAULT_STATES & self.files.keys())
         if argv not in self.commands or argv in self.failing:
             self.commands[argv] = self.failing.get(argv, "")
         return super().run(*argv, given=given, **options)
@@ -165,7 +167,7 @@ def test_how_it_is_undone_and_the_timer_are_there_before_it_is_made(name):
     act = changes(host)[0]
     assert host.ran.index(timer) < host.ran.index(act)
     assert host.state_at[act]
-    (state,) = STATES & host.files.keys()
+    (state,) = FAULT_STATES & host.files.keys()
     told = json.loads(host.files[state])
     assert told["fault"] == name
     assert told["undo"]
@@ -186,7 +188,7 @@ def test_it_is_undone_once_and_asking_again_does_nothing(name):
     struck(host, name)
     host.ran.clear()
     assert faults.revert_fault(host) == (name,)
-    assert not STATES & host.files.keys()
+    assert not FAULT_STATES & host.files.keys()
     assert STOP_TIMER in host.ran
     host.ran.clear()
     assert faults.revert_fault(host) == ()
@@ -199,7 +201,7 @@ def test_what_could_not_be_undone_is_tried_again():
     host.failing[NFT_DELETE] = (1, "", "Error: Could not process rule: Device or resource busy")
     with pytest.raises(CommandError, match="Device or resource busy"):
         faults.revert_fault(host)
-    assert STATES & host.files.keys()
+    assert FAULT_STATES & host.files.keys()
     host.failing.clear()
     host.commands[NFT_DELETE] = ""
     assert faults.revert_fault(host) == ("link-cut",)
@@ -210,7 +212,7 @@ def test_what_is_gone_already_is_undone():
     struck(host, "link-cut")
     host.failing[NFT_DELETE] = (1, "", "Error: Could not process rule: No such file or directory")
     assert faults.revert_fault(host) == ("link-cut",)
-    assert not STATES & host.files.keys()
+    assert not FAULT_STATES & host.files.keys()
 
 
 def test_a_kernel_without_netem_is_named_and_nothing_is_left():
@@ -223,7 +225,7 @@ def test_a_kernel_without_netem_is_named_and_nothing_is_left():
     )  # fmt: skip
     with pytest.raises(CommandError, match="qdisc kind is unknown"):
         struck(host, "link-delay")
-    assert not STATES & host.files.keys()
+    assert not FAULT_STATES & host.files.keys()
 
 
 def test_a_fault_that_cannot_be_made_is_undone_at_once():
@@ -231,7 +233,7 @@ def test_a_fault_that_cannot_be_made_is_undone_at_once():
     host.failing["nft", "-f", "-"] = (1, "", "Error: Operation not supported")
     with pytest.raises(CommandError, match="Operation not supported"):
         struck(host, "link-cut")
-    assert not STATES & host.files.keys()
+    assert not FAULT_STATES & host.files.keys()
     assert NFT_DELETE in host.ran
 
 
@@ -251,7 +253,7 @@ def test_a_cut_drops_both_directions_on_the_interfaces_of_the_links_alone():
     struck(host, "links-cut")
     # It is made a moment later, when the answer has gone out.
     assert host.ran[-1][-3:] == ("nft", "-f", "-")
-    rules = host.files[node_fault.INPUT_FILE].decode()
+    rules = host.files[DRILL_INPUT.path].decode()
     assert all(f'{way}ifname "{name}" drop;' in rules for way in "io" for name in ("eth0", "eth1"))
 
 
@@ -282,14 +284,14 @@ def test_a_queueing_discipline_of_the_administrator_is_left_alone():
     host.commands["tc", "qdisc", "show", "dev", "eth1", "root"] = "qdisc htb 1: dev eth1 root refcnt 2\n"
     with pytest.raises(UserError, match="its own queueing discipline"):
         faults.inject_fault(host, "n2", fault("link-delay", links=("1",), delay_ms=100))
-    assert not STATES & host.files.keys()
+    assert not FAULT_STATES & host.files.keys()
 
 
 def test_a_hang_spares_who_ends_it():
     host = Node()
     faults.inject_fault(host, "n2", fault("hang"))
     ((shell, _, script),) = host.started
-    assert faults.LOG in host.files, "a folder that is not there yet would keep it from starting"
+    assert DRILL_LOG.path in host.files, "a folder that is not there yet would keep it from starting"
     assert shell == "/bin/sh"
     assert script.index("-STOP -1") < script.index("sleep 20.0") < script.index("-CONT -1")
 

@@ -9,11 +9,13 @@ import pytest
 from kvmha.errors import UserError
 from kvmha.features.drill import faults
 from kvmha.features.drill.faults import daemons, node_fault, storage
-from kvmha.features.drill.faults.plan import AGENT_KILLED_FILE, stop_background_argv
+from kvmha.features.drill.faults.plan import stop_background_argv
+from kvmha.store.files import DRILL_INPUT, DRILL_TABLE, KILLED_AGENT
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from tests import drbd_recordings
+from tests.places import FAULT_STATES
 from tests.unit.features.drill.faults.test_node_fault import CONF, DRBD_EVENTS, FENCE_CIB, UUID, Node, fault, furnish
 
 
@@ -137,7 +139,7 @@ def test_what_cannot_be_is_refused_with_the_reason_and_nothing_is_made(node, nam
     change(node)
     with pytest.raises(UserError, match=message):
         faults.inject_fault(node, "n2", fault(name, path=path, target="n2", links=("1",)))
-    assert not faults.STATES & node.files.keys()
+    assert not FAULT_STATES & node.files.keys()
     assert not any(argv[0] in ("nft", "systemd-run", "kill") for argv in node.ran)
 
 
@@ -206,7 +208,7 @@ def test_the_others_keep_theirs_in_a_split_brain_and_take_the_connection_up_agai
 
 def test_a_node_that_has_to_fence_itself_reaches_no_fence_device_and_the_others_not_its_own(node):
     faults.inject_fault(node, "n2", fault("self-fencing", target="n2"))
-    told = node.files[node_fault.INPUT_FILE].decode()
+    told = node.files[DRILL_INPUT.path].decode()
     assert all(each in told for each in ('iifname "eth0" drop', 'oifname "eth1" drop', "ip daddr 10.77.9.2 drop"))
     faults.revert_fault(node)
     faults.inject_fault(node, "n2", fault("self-fencing", target="n1"))
@@ -248,7 +250,7 @@ def test_a_node_heals_no_sooner_than_the_others(node, after, waits):
 def test_an_order_that_comes_too_late_is_refused(node):
     with pytest.raises(UserError, match="came too late"):
         partition(node, at=node.clock + 0.5)
-    assert not faults.STATES & node.files.keys()
+    assert not FAULT_STATES & node.files.keys()
 
 
 def test_a_full_disk_is_emptied_and_pacemaker_told(node):
@@ -265,17 +267,17 @@ def test_a_program_that_could_not_be_started_has_its_reason_in_the_journal(node)
     node.run = lambda *argv, **more: run(*argv, **more).replace(rc=1) if "fill" in argv else run(*argv, **more)
     with pytest.raises(faults.node_fault.CommandError, match="see journalctl --unit=kvmha-drill-work on n2"):
         faults.inject_fault(node, "n2", fault("device-full", path="/small"))
-    assert not faults.STATES & node.files.keys()
+    assert not FAULT_STATES & node.files.keys()
 
 
 def test_what_cannot_be_undone_keeps_nothing_else_from_being_undone(node):
     faults.inject_fault(node, "n2", fault("disk-error", path="/dev/vg/r0"))
-    load = ("dmsetup", "load", "vg-r0", storage.SAVED_TABLE)
+    load = ("dmsetup", "load", "vg-r0", DRILL_TABLE.path)
     node.failing[load] = (1, "", "device-mapper: reload ioctl failed: Device or resource busy")
     with pytest.raises(faults.node_fault.CommandError, match="Device or resource busy"):
         faults.revert_fault(node)
     assert ("dmsetup", "resume", "vg-r0") in node.ran
-    assert node.files[storage.SAVED_TABLE] == b"0 2048 linear 8:1 0\n"
+    assert node.files[DRILL_TABLE.path] == b"0 2048 linear 8:1 0\n"
     node.failing.clear()
     node.commands[load] = ""
     assert faults.revert_fault(node) == ("disk-error",)
@@ -339,7 +341,7 @@ def test_a_process_that_becomes_an_agent_later_is_seen(node):
 
 
 def test_what_an_earlier_drill_has_met_does_not_count(node):
-    node.files[AGENT_KILLED_FILE] = json.dumps({"at": 5.0, "pid": 3}).encode()
+    node.files[KILLED_AGENT.path] = json.dumps({"at": 5.0, "pid": 3}).encode()
     faults.inject_fault(node, "n2", fault("agent-killed-stop", name_of_guest="web1", uuid=UUID))
     assert daemons.read_kill_time(node) is None
     assert [pid for pid, _ in node.killed] == [700], "the guest fails, so that it is stopped"

@@ -7,10 +7,11 @@ import os
 import pytest
 
 from kvmha.host import HOSTNAME, CommandError
+from kvmha.store.files import CIB_DRAFTS
 from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeHost
 
-DRAFTS = [f"{cib.DRAFT_FOLDER}/cib-{os.getpid()}-{label}.xml" for label in ("before", "after")]
+DRAFTS = [f"{CIB_DRAFTS.path}/cib-{os.getpid()}-{label}.xml" for label in ("before", "after")]
 
 MEMBER = "in_ccm='true' crmd='online' join='member' expected='member'"
 AWAY = "in_ccm='false' crmd='offline' join='down' expected='down'"
