@@ -18,6 +18,7 @@ from tests.sim import (
     repeated_faults,
 )
 from tests.sim.tools import drbd_order, qemu, timers
+from tests.sim.tools.drbd import Drbd
 from tests.sim.tools.links import HOST_BRIDGE, Links
 from tests.sim.tools.lvm import Lvm
 from tests.sim.walk import LASTING_S, PairWalk, Walk, backed_up_guests
@@ -199,6 +200,10 @@ class IllWalk(Walk):
     def _end_faults(self):
         self._end_ailments()
         faults.end_all(self.world)
+        for node in self.world.nodes.values():
+            # A primary without its peer has refused its old disk.
+            if not all(replica.lower for replica in node.part(Drbd).replicas.values()):
+                dead_disks.revive_disks(self.world, node.name)
         for partition in invariants.find_partitions(self.world):
             for name in partition.cib.root.xpath("//node[*/nvpair/@name='maintenance']/@uname"):
                 set_maintenance(self.world, name, "--delete")

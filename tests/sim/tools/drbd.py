@@ -168,6 +168,9 @@ def _attach(replica, resource):
     if metadata is None:
         raise Exit(1, "No valid meta data found")
     drbd_connection.ping(replica)
+    if replica.role == PRIMARY and not replica.peer and metadata.current != replica.exposed_generation:
+        # ERR_DATA_NOT_CURRENT in Linux's drivers/block/drbd/drbd_nl.c.
+        raise Exit(10, f"{replica.minor}: Failure: (150) Can only attach to the data we lost last (see kernel log).")
     lower.is_attached = metadata_disk.is_attached = True
     own = resource.sides(replica.node)[0]
     device = replica.node.files.find(own.disk)
@@ -212,6 +215,7 @@ def _detach(replica):
 
 def drop_disk(replica):
     """Go on without the disk below, as after an error of it. Its metadata stay as they are."""
+    replica.exposed_generation = replica.metadata and replica.metadata.current
     _close_disks(replica)
     state = {"replication": "Established", "progress": None} if replica.peer else {}
     replica.change(lower=None, disk=DISKLESS, disk_options={}, **state)

@@ -47,6 +47,8 @@ class Replica:
         self.writes = 0
         self.lower = self.metadata_disk = self.metadata = None
         self.disk_options = {}
+        self.exposed_generation = None
+        """Without a disk, that of the data which its device has shown last."""
         self.net = None
         """The options of its connection and both addresses; None while it is StandAlone."""
         # The other side while this one takes itself for connected, and how often that was so.
@@ -152,6 +154,8 @@ class Replica:
         self.needs_generation = False
         if self.metadata:
             self.metadata.begin_generation(self.draw_generation())
+            if self.reaches_peer:
+                self.peer.exposed_generation = self.metadata.current
 
     def refuse(self, reason, subject=None):
         code = 17 if reason == NO_DATA else 11
