@@ -14,7 +14,7 @@ from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.features.restore import single_files
 from kvmha.host import Host
-from kvmha.interruption import Interruptible
+from kvmha.host.interruption import Interruptible
 from kvmha.policy.formats import format_bytes, format_count
 from kvmha.record import plain
 from kvmha.remedy import about

@@ -16,7 +16,7 @@ from kvmha.features.backup.maintenance import MaintenanceProblem
 from kvmha.features.backup.proof_schedule import ProofOutcome
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import Host
-from kvmha.interruption import Interruptible
+from kvmha.host.interruption import Interruptible
 from kvmha.remedy import advise
 from kvmha.tools.systemd import background
 

@@ -46,7 +46,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def handler(args: argparse.Namespace, host: Host) -> int:
     """Make or remove the links, all or none of them."""
-    from kvmha import installation
+    from kvmha.actions import installation
 
     report = start_report(args)
     root = args.root.resolve()

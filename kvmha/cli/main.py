@@ -174,7 +174,7 @@ def _run(argv: list[str], host: Host) -> int:
         library = LIBRARIES.get((error.name or "").partition(".")[0])
         if library is None:
             raise
-        from kvmha.package_names import advise_install
+        from kvmha.tools.packages.package_names import advise_install
 
         pip, debian = library
         remedy = advise_install(host.which, debian)

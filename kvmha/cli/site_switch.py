@@ -12,7 +12,7 @@ from kvmha.cli.messages import check_confirmation, confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.interruption import Interruptible
+from kvmha.host.interruption import Interruptible
 from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import STANDBY
 

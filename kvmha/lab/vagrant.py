@@ -11,8 +11,7 @@ import re
 import shutil
 from collections.abc import Callable
 
-from kvmha import data_files
-from kvmha.host import CommandTimeout, Host
+from kvmha.host import CommandTimeout, Host, data_files
 from kvmha.lab import command_output, lab_libvirt, network
 from kvmha.lab.image import Progress
 from kvmha.lab.lock import Lock

@@ -8,8 +8,7 @@ from __future__ import annotations
 import os
 import shutil
 
-from kvmha import data_files
-from kvmha.host import CommandTimeout, Host
+from kvmha.host import CommandTimeout, Host, data_files
 from kvmha.lab import command_output, image_packages
 from kvmha.lab.image import BUILD_TIMEOUT_S, Progress, ProgressReader, disk_space_error, isolated_argv, proxies
 from kvmha.lab.lock import Lock

@@ -2818,7 +2818,7 @@ upgrade-beside-silent-peer:
 
 install-agents-checks-upgrade:
   harm: pip's copy is linked into a cluster that the packages would refuse
-  file: installation.py
+  file: actions/installation/__init__.py
   text: 'if done.rc:'
   instead: 'if False:'
   tests:

@@ -11,7 +11,7 @@ from subprocess import run
 import pytest
 
 import kvmha
-from kvmha import installation
+from kvmha.actions import installation
 from kvmha.cli.main import main
 from kvmha.errors import UserError
 from kvmha.tools.linux.useradd import add_service_user
@@ -140,7 +140,7 @@ def test_remove_leaves_no_trace_of_its_own(tmp_path: Path) -> None:
 
 def test_in_an_image_the_links_are_true_inside_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     inside = tmp_path / "usr/share/kvmha/agents/VirtualDomain"
-    monkeypatch.setattr("kvmha.installation.shipped_files", lambda kind: [inside] if kind == "agents" else [])
+    monkeypatch.setattr("kvmha.actions.installation.shipped_files", lambda kind: [inside] if kind == "agents" else [])
     install(tmp_path)
     assert tree(tmp_path)["usr/lib/ocf/resource.d/kvmha/VirtualDomain"] == "/usr/share/kvmha/agents/VirtualDomain"
 
@@ -160,7 +160,9 @@ def pip_files(tmp_path: Path, checkout: Path, monkeypatch: pytest.MonkeyPatch) -
         shutil.copytree(checkout / source, prefix / folder)
     (prefix / "bin").mkdir()
     (prefix / "bin/kvmha").touch()
-    monkeypatch.setattr("kvmha.installation.installed_files", lambda folder: sorted((prefix / folder).iterdir()))
+    monkeypatch.setattr(
+        "kvmha.actions.installation.installed_files", lambda folder: sorted((prefix / folder).iterdir())
+    )
     return prefix
 
 

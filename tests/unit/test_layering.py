@@ -36,17 +36,17 @@ FEATURES = {
 # The part of the store that needs no foreign program, so that tools and decisions can use it.
 STORE_CORE = ("kvmha.store.decoding", "kvmha.store.row", "kvmha.store.file_row", "kvmha.store.files")
 FLOORS = (
-    {"record", "dates", "interruption", "module_finder", "running_command", "system_log"},
+    {"record", "dates", "module_finder", "running_command", "system_log"},
     {"remedy"},
-    {"errors", "package_names"},
-    {"host", "data_files"},
+    {"errors"},
+    {"host"},
     {"store.core"},
     {"policy"},
     {"tools"},
     {"store"},
     {"trace"},
     {"ocf"},
-    {"nodes", "storage", "installation"},
+    {"nodes", "storage"},
     {"firmware", "decision_journal"},
     {"cluster.description"},
     {"cluster.facts", "cluster.downtime"},
@@ -54,7 +54,7 @@ FLOORS = (
     {"cluster.whatif"},
     {"alert"},
     {"resources"},
-    {"actions.admission"},
+    {"actions.admission", "actions.installation"},
     {"actions.command_frame"},
     {"actions.pools"},
     {"actions.replication", "actions.guest_data"},
@@ -93,6 +93,8 @@ STRANGERS = ("tools", "resources")
 SHARED = ("kvmha.tools.domain", "kvmha.tools.qemu.qemu_block", "kvmha.tools.pacemaker.guest_definitions")
 # The protocol that several programs speak, and the way to the bindings of the operating system.
 SHARED += ("kvmha.tools.nbd.nbd_export", "kvmha.tools.packages.system_modules")
+# What to install for a program that is missing.
+SHARED += ("kvmha.tools.packages.package_names",)
 # The way to a node, which libvirt takes too.
 SHARED += ("kvmha.tools.corosync.detour", "kvmha.tools.network.network_path")
 

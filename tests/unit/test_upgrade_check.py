@@ -9,8 +9,8 @@ from subprocess import run
 import pytest
 
 import kvmha
+from kvmha.actions.installation import UPGRADE_CHECK
 from kvmha.cli.main import main
-from kvmha.installation import UPGRADE_CHECK
 
 PRIMARY = '<primitive class="ocf" id="primary-web1" provider="kvmha" type="DRBDPrimary"/>'
 

@@ -25,7 +25,7 @@ from kvmha.actions.command_frame.claims import Claimant
 from kvmha.actions.command_frame.tasks import TaskResult
 from kvmha.errors import UNCHANGED, UserError, advise_again
 from kvmha.host import CommandError, Host
-from kvmha.interruption import InterruptibleByDefault
+from kvmha.host.interruption import InterruptibleByDefault
 from kvmha.nodes import lock, relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim, ClaimKind

@@ -22,7 +22,7 @@ from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.policy import guest_state
 from kvmha.policy.guest import GuestState
 from kvmha.policy.timing import STOP_RESERVE_S

@@ -12,7 +12,7 @@ from kvmha.actions.guest_data.freeze import FrozenGuest
 from kvmha.actions.guest_data.thin_replicas import NotThinError, ReplicatedDisk
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
 from kvmha.record import Record
 from kvmha.remedy import about, advise

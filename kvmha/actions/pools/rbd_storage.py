@@ -14,13 +14,13 @@ from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.package_names import advise_install
 from kvmha.policy.pools import MAKING, READY, PoolDisk, PoolUse
 from kvmha.remedy import with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.ceph import cluster, rbd
 from kvmha.tools.libvirt import ceph_secret
 from kvmha.tools.pacemaker.cib import Cib
+from kvmha.tools.packages.package_names import advise_install
 
 ID_KEY = "kvmha-disk"
 

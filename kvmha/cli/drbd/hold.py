@@ -7,7 +7,7 @@ import functools
 
 from kvmha.actions.pools import held_disks
 from kvmha.host import Host
-from kvmha.interruption import Interruptible
+from kvmha.host.interruption import Interruptible
 from kvmha.resources.drbd.held_role import HeldRole
 
 

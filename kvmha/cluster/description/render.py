@@ -13,7 +13,6 @@ from collections import Counter
 
 import jinja2
 
-from kvmha import data_files
 from kvmha.cluster.description import configuration, crmsh_commands, node_files, pcs_commands, quoting
 from kvmha.cluster.description.cluster_yaml import template_folder
 from kvmha.cluster.description.configuration.parts import Configuration
@@ -30,6 +29,7 @@ from kvmha.cluster.description.host_network import (
 )
 from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
 from kvmha.errors import UserError
+from kvmha.host import data_files
 from kvmha.policy.secret_names import is_secret
 from kvmha.policy.timing import HOLD_MS
 from kvmha.record import Record

@@ -6,9 +6,9 @@ import functools
 import importlib.util
 
 from kvmha.host import CommandMissing, Host
-from kvmha.package_names import advise_install
 from kvmha.tools import restic
 from kvmha.tools.nbd import nbd_export
+from kvmha.tools.packages.package_names import advise_install
 from kvmha.tools.qemu import qemu_nbd
 
 PROGRAMS = {restic.PROGRAM: "restic", qemu_nbd.PROGRAM: "qemu-utils"}

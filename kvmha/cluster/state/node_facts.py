@@ -10,7 +10,6 @@ import hashlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from kvmha import package_names
 from kvmha.cluster.facts.records import KEPT
 from kvmha.cluster.state.backup_programs import find_missing_programs
 from kvmha.cluster.state.missing_files import JUDGE_LIMIT, LIBVIRT_FOLDER, URI, add_missing_files
@@ -41,6 +40,7 @@ from kvmha.tools.linux import acpid, capacity
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import booth_conf, guest_definitions, stonith_admin
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
+from kvmha.tools.packages import package_names
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import busctl, systemctl, timedatectl
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 from collections.abc import Iterator, Mapping, Sequence
 
-from kvmha import package_names
 from kvmha.cluster.description.configuration.settings import msgwait_s
 from kvmha.cluster.description.fields import ClusterDescription, Node, Pool
 from kvmha.features.apply import new_thin_pools
@@ -20,6 +19,7 @@ from kvmha.policy.peer_data import is_same_node
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.fencing import sbd
 from kvmha.tools.libvirt import hook
+from kvmha.tools.packages import package_names
 
 STORAGE_TIMEOUT_S = 60.0
 

@@ -18,7 +18,7 @@ from kvmha.actions.guest_data.guest_files import read_guest_files
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.features.backup.change_tracking import ChangeTracker
 from kvmha.host import Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.units import MIB
 from kvmha.record import Record

@@ -14,7 +14,7 @@ from kvmha.actions.guest_data.freeze import has_agent
 from kvmha.actions.guest_data.guest_view import ViewError
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.ocf import state_file
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.guest_state import AWAKE, SHUT_DOWN_FILE

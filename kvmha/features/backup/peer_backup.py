@@ -24,7 +24,7 @@ from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup.backup_job import definition_files
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_plan import GuestBackupSettings

@@ -31,7 +31,7 @@ from kvmha.features.drill.context import TICK_S, DrillContext, DrillInputs, Dril
 from kvmha.features.drill.evaluation import Baseline
 from kvmha.features.drill.level_check import LevelCheck
 from kvmha.host import SIGTERM, CommandError, Host
-from kvmha.interruption import InterruptHandler
+from kvmha.host.interruption import InterruptHandler
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.remedy import about

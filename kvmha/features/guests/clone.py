@@ -18,7 +18,6 @@ from kvmha.features.guests.seed import FIELDS, Seed
 from kvmha.features.guests.update_definition import set_sizes
 from kvmha.firmware import paths
 from kvmha.host import CommandError, CommandMissing, Host
-from kvmha.package_names import advise_install
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
@@ -28,6 +27,7 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.domain.moved_definition import with_networks
 from kvmha.tools.guest_images import guestfs, system_identity, xorriso
 from kvmha.tools.guest_images.system_identity import HOST_KEYS, HOST_NAME, MACHINE_ID, System
+from kvmha.tools.packages.package_names import advise_install
 
 ADDRESSES = "fixed addresses"
 

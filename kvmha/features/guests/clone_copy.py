@@ -20,7 +20,7 @@ from kvmha.errors import UserError, advise_again
 from kvmha.features.guests import new_disk
 from kvmha.features.guests.clone_origin import Origin
 from kvmha.host import CommandError
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.units import GIB
 from kvmha.remedy import about, advise

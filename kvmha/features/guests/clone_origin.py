@@ -17,7 +17,7 @@ from kvmha.errors import UserError
 from kvmha.firmware import copies, paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.host import CommandError
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about, advise
 from kvmha.storage.disks import find_disks

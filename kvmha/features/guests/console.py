@@ -17,7 +17,7 @@ from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.errors import UserError
 from kvmha.features.guests import console_holder
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Interruptible
+from kvmha.host.interruption import Interruptible
 from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.guest import GuestIdentity

@@ -28,7 +28,6 @@ from kvmha.features.guests.seed import Seed
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.host import CommandError, Host
-from kvmha.package_names import advise_install
 from kvmha.policy import boot_choice
 from kvmha.policy.boot_choice import Choice, DiskContent
 from kvmha.remedy import about, advise, with_remedy
@@ -40,6 +39,7 @@ from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.guest_images import virt_install, xorriso
 from kvmha.tools.network import bridges
 from kvmha.tools.pacemaker import cib
+from kvmha.tools.packages.package_names import advise_install
 from kvmha.tools.qemu import qemu_img
 
 PACKAGES = {

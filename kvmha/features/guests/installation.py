@@ -22,7 +22,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests import cdrom, install_media, power
 from kvmha.features.guests.new_guest import NewGuest
 from kvmha.host import CommandError, Host, ending_with_us
-from kvmha.interruption import InterruptibleByDefault
+from kvmha.host.interruption import InterruptibleByDefault
 from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import INSTALLATIONS

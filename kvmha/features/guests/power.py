@@ -29,7 +29,7 @@ from kvmha.actions.pools import waiting_writes
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import CONTROL, MIGRATE, STOP, ClaimKind
 from kvmha.policy.cluster_snapshot import Resource

@@ -22,7 +22,6 @@ from kvmha.features.imports.processor_fit import fit_processor
 from kvmha.features.imports.sources import Source
 from kvmha.firmware.paths import NVRAM
 from kvmha.host import CommandError, Host
-from kvmha.package_names import advise_install
 from kvmha.policy import boot_choice, vmware_devices
 from kvmha.policy.backup_records import ProofRecord
 from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, CardOrder, Choice, DiskContent, EfiLoader
@@ -33,6 +32,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.guest_images import virt_v2v
+from kvmha.tools.packages.package_names import advise_install
 from kvmha.tools.proxmox import firmware_volumes
 from kvmha.tools.qemu import qemu_img, uefi_variables
 

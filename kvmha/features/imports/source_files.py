@@ -22,7 +22,6 @@ from typing import IO, Any
 
 from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-from kvmha.package_names import advise_install
 from kvmha.policy.foreign_machine import SourceError
 from kvmha.policy.formats import format_bytes
 from kvmha.record import Record
@@ -30,6 +29,7 @@ from kvmha.remedy import with_remedy
 from kvmha.store.files import IMPORT_SOCKETS
 from kvmha.tools import ssh
 from kvmha.tools.nbd import nbdkit
+from kvmha.tools.packages.package_names import advise_install
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_nbd
 from kvmha.tools.vmware import vmdk
 

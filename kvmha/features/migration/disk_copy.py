@@ -16,7 +16,7 @@ from kvmha.actions.command_frame import guest_watch
 from kvmha.errors import UserError
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.host import CommandError
-from kvmha.interruption import Interruptible
+from kvmha.host.interruption import Interruptible
 from kvmha.policy.disk_copy_plan import DiskCopyPlan, DiskFile
 from kvmha.policy.formats import format_bytes
 from kvmha.remedy import about, advise

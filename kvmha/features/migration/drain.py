@@ -24,7 +24,7 @@ from kvmha.features.migration.prediction import measure_dirty_rates, predict_for
 from kvmha.features.migration.preflight import gather_preflight
 from kvmha.features.migration.supervision import Reporter, abort_moves, clean_up, forget_migrations, wait_for_moves
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Interruptible, Undisturbed
+from kvmha.host.interruption import Interruptible, Undisturbed
 from kvmha.policy import drain_plan, migration_devices
 from kvmha.policy.claims import CHANGE, CONTROL, DRAIN
 from kvmha.policy.drain_plan import DrainGuest, DrainPlan, DrainTarget

@@ -15,7 +15,7 @@ from kvmha.features.migration.pacemaker_move import MOVED, PacemakerMove
 from kvmha.features.migration.prediction import measure_dirty_mib_s, predict_for_guest
 from kvmha.features.migration.preflight import choose_target
 from kvmha.features.migration.supervision import Reporter, run_move
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.policy import migration_devices, migration_preflight
 from kvmha.policy.disk_copy_plan import DiskCopyPlan
 from kvmha.policy.migration_prediction import MigrationPrediction

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.host import CommandError
-from kvmha.interruption import Interruptible, Undisturbed
+from kvmha.host.interruption import Interruptible, Undisturbed
 from kvmha.tools.pacemaker import ended_migrations
 
 if TYPE_CHECKING:

@@ -25,7 +25,7 @@ from typing import Any
 from kvmha.errors import UserError, no_such
 from kvmha.features.restore import single_files
 from kvmha.host import SIGKILL, CommandError, Host
-from kvmha.interruption import InterruptHandler
+from kvmha.host.interruption import InterruptHandler
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import plain
 from kvmha.remedy import about

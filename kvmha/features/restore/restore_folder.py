@@ -16,7 +16,7 @@ from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.pools import encryption
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about
 from kvmha.tools.restic import Restic

@@ -19,7 +19,7 @@ from kvmha.features.snapshots import snapshot_images, snapshot_records
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.nodes.lock import HeldError

@@ -27,7 +27,7 @@ from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, ListedS
 from kvmha.features.snapshots.restored_definition import RestoredDefinition
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.host import CommandError, CommandMissing, Host
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disk_snapshots import DiskSnapshot, join_parts

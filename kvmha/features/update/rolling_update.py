@@ -16,7 +16,7 @@ from kvmha.features.update import cluster_record, handover, node_membership
 from kvmha.features.update import plan as update_plan
 from kvmha.features.update.runner import UpdateRunner
 from kvmha.host import CommandError, Host
-from kvmha.interruption import Interruptible
+from kvmha.host.interruption import Interruptible
 from kvmha.nodes import lock, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import update_run

@@ -15,7 +15,7 @@ from kvmha.features.update import cluster_record, node_boot, node_membership, no
 from kvmha.features.update import plan as update_plan
 from kvmha.features.update.guest_moves import GuestMoves
 from kvmha.host import CommandError
-from kvmha.interruption import Undisturbed
+from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import drill_gates
 from kvmha.policy.failover_timeline import longest_gap

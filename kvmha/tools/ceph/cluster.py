@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 from kvmha.host import CommandError, CommandTimeout, ending_with_us
-from kvmha.package_names import advise_install
 from kvmha.policy.pools import PoolUse
 from kvmha.remedy import with_remedy
+from kvmha.tools.packages.package_names import advise_install
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -14,9 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from kvmha import data_files
 from kvmha.cluster.description import cluster_yaml, render
-from kvmha.host import Host
+from kvmha.host import Host, data_files
 from kvmha.lab import (
     host_requirements,
     image_packages,

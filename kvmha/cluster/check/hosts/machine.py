@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
 from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult
 from kvmha.cluster.facts import Facts
-from kvmha.package_names import APT
 from kvmha.remedy import SHELL, advise_step
+from kvmha.tools.packages.package_names import APT
 
 AREA = "machine"
 

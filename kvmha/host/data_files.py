@@ -12,7 +12,7 @@ from kvmha.remedy import about
 
 def find_folder(name: str) -> str:
     """Return the path of a folder of data files. Raises UserError if it is not installed."""
-    checkout = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+    checkout = os.path.abspath(f"{__file__}/../../..")
     # Debian's pip installs below /usr/local, which sysconfig knows and sys.prefix does not.
     shares = [f"{prefix}/share/kvmha" for prefix in (sysconfig.get_path("data"), sys.prefix, "/usr")]
     places = [f"{place}/{name}" for place in (checkout, *shares)]
