@@ -14,6 +14,8 @@ from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.units import HOUR_S
 from kvmha.record import plain
 from kvmha.remedy import printed_remedies
+from kvmha.store.file_row import File
+from kvmha.store.files import PACEMAKER_SENT_ALERTS, SENT_ALERTS
 from kvmha.tools.alert_conf import Channels, ascii_address, is_address, is_url
 
 TYPE_CHECKING = False
@@ -27,7 +29,7 @@ if TYPE_CHECKING:
     Decision = tuple[bool, int, dict[str, Any]]
     """Whether an alert is sent, how many like it were held back before, and the new state."""
 
-STATE_FILES = ("/run/kvmha/alerts.json", "/var/lib/pacemaker/kvmha-alerts.json")
+STATE_FILES = (SENT_ALERTS, PACEMAKER_SENT_ALERTS)
 """When which alert was sent: by root, and by hacluster, as whom Pacemaker runs its alert agents."""
 
 MAX_REMEMBERED = 200
@@ -151,25 +153,19 @@ def _key(alert: Alert) -> str:
 
 
 def update_state(
-    host: Host, edit: Callable[[dict[str, Any]], Decision], recipient: str = "", *, paths: tuple[str, ...] | None = None
+    host: Host, edit: Callable[[dict[str, Any]], Decision], recipient: str = "", *, files: tuple[File, ...] = ()
 ) -> Decision | None:
     """Change the state in the first file that this user can write; return the change, None if there is none.
 
     The state of recipients of Pacemaker alerts is below "to".
     """
-    import json
-
-    for path in paths or STATE_FILES:
+    for file in files or STATE_FILES:
         try:
-            lock = host.lock(f"{path}.lock", timeout=2.0)
+            lock = host.lock(f"{file.path}.lock", timeout=2.0)
         except OSError:
             continue
         try:
-            try:
-                content = json.loads(host.read(path))
-            except (OSError, ValueError):
-                content = {}
-            state = content if isinstance(content, dict) else {}
+            state: dict[str, Any] = file.read(host, dict) or {}
             recipients = state.get("to", {})
             decision = edit(recipients.get(recipient, {}) if recipient else state)
             new_state = (
@@ -179,8 +175,7 @@ def update_state(
             )
             # On a slow disk the write goes on while the alert is sent.
             with contextlib.suppress(TimeoutError):
-                write = functools.partial(host.write, path, json.dumps(new_state), mode=0o600)
-                host.call_in_child(write, what=path, lock=lock)
+                host.call_in_child(functools.partial(file.write, host, new_state), what=file.path, lock=lock)
             return decision
         except (OSError, TypeError, ValueError, IndexError, AttributeError):
             continue

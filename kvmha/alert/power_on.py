@@ -32,6 +32,7 @@ from kvmha.nodes import own_name
 from kvmha.policy import shutdown
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.files import POWER_ON_NOTES, STANDBY_NOTES
 from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
 
@@ -64,11 +65,6 @@ STUCK_S = 900.0
 """Seconds after which people are told of a node that waits for the end of another fencing."""
 
 QUERY_TIMEOUT_S = 30.0
-
-NOTES_FOLDER = "/var/lib/pacemaker/kvmha-power-on"
-"""The folder of the notes that handlers/power-on writes, each with the time of the fencing: alert agents run as
-hacluster, whose folder is the one above.
-"""
 
 SETTLE_S = 30.0
 """Seconds after a fencing by which the remaining replicas have their scores."""
@@ -153,7 +149,7 @@ def is_set_aside(host: Host, status: ClusterStatus, live: Cib | None, node: str)
     if is_standby or is_true(attributes.get("maintenance", "")):
         return True
     return host.call_with_timeout(
-        lambda: transient_standby.is_noted(host, node), what=transient_standby.FOLDER, timeout=QUERY_TIMEOUT_S
+        lambda: transient_standby.is_noted(host, node), what=STANDBY_NOTES.path, timeout=QUERY_TIMEOUT_S
     )
 
 
@@ -173,7 +169,7 @@ def run(environ: Mapping[str, str], host: Host) -> int:
         _send_alert(host, node, error)
     if is_decided:
         with contextlib.suppress(OSError):
-            host.call_in_child(lambda: host.remove(f"{NOTES_FOLDER}/{node}"), what=NOTES_FOLDER)
+            host.call_in_child(lambda: POWER_ON_NOTES.entry(node).remove(host), what=POWER_ON_NOTES.path)
     return 1 if error else 0
 
 
@@ -239,7 +235,7 @@ def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_loop: bool, i
 
 def read_notes(host: Host) -> dict[str, float]:
     """Return the noted nodes, and the seconds since their fencing. A note without a time is overdue."""
-    times = {node: _read_fencing_time(host, node) for node in host.list_names(NOTES_FOLDER)}
+    times = {node: _read_fencing_time(host, node) for node in POWER_ON_NOTES.list_entries(host)}
     # The clock may have been set back since.
     return {node: 2 * OVERDUE_S if at is None else abs(host.wall_clock() - at) for node, at in times.items()}
 
@@ -277,7 +273,7 @@ def _end_notes(host: Host, notes: Mapping[str, float], timeout: float, *, is_dry
         if error and not is_dry_run:
             _send_alert(host, node, error)
         if not is_dry_run:
-            host.remove(f"{NOTES_FOLDER}/{node}")
+            POWER_ON_NOTES.entry(node).remove(host)
     return results
 
 
@@ -291,7 +287,7 @@ def _read_fencing_time(host: Host, node: str) -> float | None:
 
 def _read_note(host: Host, node: str) -> str | None:
     """Return the text of a node's note, which is empty if the disk does not tell it; None if there is no note."""
-    path = f"{NOTES_FOLDER}/{node}"
+    path = f"{POWER_ON_NOTES.path}/{node}"
     try:
         return host.call_with_timeout(lambda: host.read(path), what=path, timeout=NOTE_LIMIT_S)
     except FileNotFoundError:

@@ -8,21 +8,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.host import Host
+from kvmha.store.files import STANDBY_NOTES
 from kvmha.tools.corosync import corosync_quorumtool
 
 # The CIB needs lxml, which a handler finds only after add_libraries.
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
 
-FOLDER = "/var/lib/pacemaker/kvmha-standby"
-"""An empty file for each node, where hacluster can see it."""
-
 QUERY_TIMEOUT_S = 10.0
 
 
 def is_noted(host: Host, node: str) -> bool:
     """Tell whether a node was in such a standby when it was last a member."""
-    return host.exists(f"{FOLDER}/{node}")
+    return STANDBY_NOTES.entry(node).exists(host)
 
 
 def update_notes(host: Host, root: Element) -> None:
@@ -34,9 +32,9 @@ def update_notes(host: Host, root: Element) -> None:
         for node, values in node_status.transient_attributes(root).items()
         if is_true(values.get("standby", "")) or is_true(values.get("maintenance", ""))
     }
-    noted = set(host.list_names(FOLDER))
+    noted = set(STANDBY_NOTES.list_entries(host))
     for node in sorted(set_aside - noted):
-        host.write(f"{FOLDER}/{node}", "")
+        STANDBY_NOTES.entry(node).write_text(host)
     if not noted - set_aside:
         return
     # The CIB may have a lost node without its attributes, and still online. Corosync knows of the loss first.
@@ -44,4 +42,4 @@ def update_notes(host: Host, root: Element) -> None:
     ids = {node.get("uname"): node.get("id") for node in root.iterfind("configuration/nodes/node")}
     for node in sorted(noted - set_aside):
         if node not in ids or ids[node] in members:
-            host.remove(f"{FOLDER}/{node}")
+            STANDBY_NOTES.entry(node).remove(host)

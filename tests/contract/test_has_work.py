@@ -11,7 +11,6 @@ from unittest.mock import Mock
 import pytest
 
 from kvmha.actions.pools import stored_samples
-from kvmha.alert import channels, power_on, transient_standby
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.state import redundancy_reports
 from kvmha.features.apply.apply_plan import EMPTY_CIB
@@ -21,7 +20,7 @@ from kvmha.host import Host
 from kvmha.policy import backup_records, pool_state, thin_room
 from kvmha.policy.guest import NO_ROOM_MARK, SHUTDOWN_MARK
 from kvmha.policy.pool_state import PoolProblem, PoolSample
-from kvmha.tools.block import lvm
+from kvmha.store.files import PACEMAKER_SENT_ALERTS, POOL_SAMPLES, POWER_ON_NOTES, STANDBY_NOTES, THIN_METADATA
 from kvmha.tools.pacemaker import cib, first_cib, node_clocks
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, shutdown_hold, undo_snapshots, ups_drain
 from kvmha.tools.systemd import timer_rest
@@ -251,7 +250,7 @@ def test_the_pools_are_measured_when_the_command_would(node, ages, has_problem):
     host = FakeHost()
     samples = [PoolSample(name=f"p{age}", kind="folder", place="/p", at=now - age, problems=problems) for age in ages]
     stored_samples.write_latest(host, samples)
-    node.put(stored_samples.LATEST, host.read(stored_samples.LATEST))
+    node.put(POOL_SAMPLES.path, host.read(POOL_SAMPLES.path))
     assert node.list_started() == ["pools"] * pool_state.is_due(samples, now=now)
 
 
@@ -316,7 +315,7 @@ def test_the_first_disk_has_the_pools_measured(node):
 
 @pytest.mark.parametrize("count", [0, 12])
 def test_alerts_are_summed_up_if_one_was_held_back(node, count):
-    node.put(channels.STATE_FILES[1], json.dumps({"last": {"fencing n1": [1.5e9, count]}, "sent": [1.4e9, 1.5e9]}))
+    node.put(PACEMAKER_SENT_ALERTS.path, json.dumps({"last": {"fencing n1": [1.5e9, count]}, "sent": [1.4e9, 1.5e9]}))
     assert node.list_started() == ["alerts"] * bool(count)
 
 
@@ -354,7 +353,7 @@ def test_the_choice_of_the_survivor_rests_until_the_status_or_corosync_changes(n
     [
         lambda node: shutdown_hold.hold(node.root, {"web1": ""}, now=0),
         lambda node: ups_drain.move_cold(node.root, ["web1"], "n2", now=0),
-        lambda node: node.put(f"{power_on.NOTES_FOLDER}/n2", ""),
+        lambda node: node.put(f"{POWER_ON_NOTES.path}/n2", ""),
         lambda node: node.answer(crm_attribute=""),
     ],
     ids=["hold", "cold move", "note", "own standby"],
@@ -390,7 +389,7 @@ def test_the_watch_sees_a_metadata_snapshot_and_a_thin_pool_that_stops_zeroing(n
     assert node.wakes_watch_once()
     answer(2, "-", "0")
     assert not node.wakes_watch_once()
-    node.put(f"{lvm.METADATA_MARKS}/p", "")
+    node.put(f"{THIN_METADATA.path}/p", "")
     assert node.wakes_watch_once()
     answer(2, "17", "0")
     assert node.wakes_watch_once()
@@ -442,7 +441,7 @@ def test_the_watch_rests_until_a_carrier_or_the_configuration_changes(node):
     assert node.wakes_watch_once()
     node.answer(cibadmin="""echo '<nvpair id="status-2-standby" name="standby" value="on"/>'""")
     assert node.wakes_watch_once()
-    node.put(f"{transient_standby.FOLDER}/n2", "")
+    node.put(f"{STANDBY_NOTES.path}/n2", "")
     assert node.wakes_watch_once()
     node.answer(**{"corosync-quorumtool": "echo n1"})
     assert node.wakes_watch_once()

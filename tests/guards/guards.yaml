@@ -3668,8 +3668,8 @@ thin-peer-without-zeroing:
 thin-snapshot-in-use:
   harm: the watch releases a metadata snapshot that a backup reads, which then takes data for zeros
   file: tools/block/lvm.py
-  text: 'host.lock(METADATA_LOCK, timeout=0.0)'
-  instead: 'host.lock(f"{METADATA_LOCK}2", timeout=0.0)'
+  text: 'host.lock(THIN_METADATA_LOCK.path, timeout=0.0)'
+  instead: 'host.lock(f"{THIN_METADATA_LOCK.path}2", timeout=0.0)'
   tests:
     - sim/test_thin_pools.py::test_the_watch_releases_the_metadata_snapshot_of_a_dead_backup_and_the_pool_frees_blocks_again
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.alert import power_on
 from kvmha.lab.demo import Demo
 from kvmha.lab.process_watch import ProcessWatch
+from kvmha.store.files import POWER_ON_NOTES
 
 pytestmark = pytest.mark.covers("kvmha/lab/", "kvmha/resources/", "cluster-templates/")
 
@@ -56,7 +56,7 @@ def test_the_census_sees_a_guest_that_runs_twice(unmanaged):
 def test_who_dies_before_it_gives_another_its_power_back_does_so_after_its_boot(cluster):
     """All three go within seconds, one comes back by itself: without the others it has no quorum, and fences nobody."""
     cluster.lab.power("n3", "off")
-    note = f"{power_on.NOTES_FOLDER}/n3"
+    note = f"{POWER_ON_NOTES.path}/n3"
     cluster.wait("n3 was fenced", lambda: cluster.run("n1", "test", "-s", note, ok=(0, 1)).rc == 0)
     for node in ("n1", "n2"):
         cluster.lab.power(node, "off")

@@ -11,8 +11,8 @@ import time
 
 import pytest
 
-from kvmha.actions.pools.stored_samples import LATEST
 from kvmha.policy.pools import DELETING, KEPT_S
+from kvmha.store.files import POOL_SAMPLES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.lab import shared_folder, small_guests
@@ -94,7 +94,7 @@ def test_a_pool_that_fills_up_is_in_the_list_the_status_the_metrics_and_an_alert
     (folder / "ballast").write_bytes(bytes(62 << 20))
     epoch = cluster.settle_epoch()
     # As the timer does it, on a node that has no sample.
-    cluster.run("n1", "rm", "-f", LATEST)
+    cluster.run("n1", "rm", "-f", POOL_SAMPLES.path)
     cluster.run("n1", "systemctl", "start", "kvmha-snapshot.service", timeout=120)
     alerts = ("journalctl", "--since=-1min", "--output=cat", "KVMHA_ALERT_KIND=pool-full")
     assert "pool nas: 97 % used" in cluster.wait("an alert", lambda: cluster.run("n1", *alerts).out, 60)

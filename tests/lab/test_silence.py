@@ -10,9 +10,9 @@ import os
 
 import pytest
 
-from kvmha.features.reconcile import run
 from kvmha.host import Host
 from kvmha.lab.plan import make_plan
+from kvmha.store.files import WATCH_LOCK
 from kvmha.tools.pacemaker import cib, first_cib
 from kvmha.tools.pacemaker.cib import stale_history
 from tests.lab import invariants
@@ -131,7 +131,7 @@ def test_a_migrated_guest_outlives_a_new_history_of_its_node(two_nodes):
 def test_so_does_one_that_has_gone_and_come_back_unwatched(two_nodes):
     wait_for_watch(two_nodes)
     # As while a long run of the watch holds its lock.
-    hold_lock = ("systemd-run", "--unit=busy-watch", "--collect", "flock", run.LOCK, "sleep", "300")
+    hold_lock = ("systemd-run", "--unit=busy-watch", "--collect", "flock", WATCH_LOCK.path, "sleep", "300")
     for node in two_nodes.nodes:
         two_nodes.run(node, *hold_lock)
     two_nodes.move("web2", "n1")

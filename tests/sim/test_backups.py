@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.features.snapshots.new_snapshot import BEGUN
+from kvmha.store.files import BEGUN_SNAPSHOTS
 from tests.sim import clusters, faults, invariants
 from tests.sim.guests import END, MIB, REWIND, STOP
 from tests.sim.moments import held
@@ -112,4 +112,4 @@ def test_what_a_killed_snapshot_create_has_left_is_not_restored_and_goes_with_th
     run(world, "snapshot create db1", node="n2")
     assert len(json.loads(world.kvmha("n2", "snapshot list db1 --json", rc=0).out)) == 1
     assert [len(each) for each in backups.list_snapshots(world, "db1")] == [1, 1]
-    assert world.nodes["n2"].files.names(BEGUN) == []
+    assert world.nodes["n2"].files.names(BEGUN_SNAPSHOTS.path) == []

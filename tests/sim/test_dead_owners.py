@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.alert import power_on
+from kvmha.store.files import POWER_ON_NOTES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
 from tests.sim import clusters, invariants, pair
@@ -273,7 +273,7 @@ def test_a_fenced_node_whose_alert_agents_have_died_is_switched_on_by_the_timer(
     world = clusters.three_nodes()
     timers.stop(world, "kvmha-power.timer")
     invariants.cut_power(world, world.nodes["n3"])
-    assert world.wait_until(lambda: world.nodes["n2"].files.find(f"{power_on.NOTES_FOLDER}/n3"), 60)
+    assert world.wait_until(lambda: world.nodes["n2"].files.find(f"{POWER_ON_NOTES.path}/n3"), 60)
     for node in world.nodes.values():
         for process in [each for each in node.processes.values() if "power-on" in " ".join(each.argv)]:
             process.end()
@@ -283,4 +283,4 @@ def test_a_fenced_node_whose_alert_agents_have_died_is_switched_on_by_the_timer(
     world.settle()
     assert power.is_whole(world)
     world.kvmha("n1", ENDS_LEFTOVERS, rc=0)
-    assert not any(node.files.find(f"{power_on.NOTES_FOLDER}/n3") for node in world.nodes.values())
+    assert not any(node.files.find(f"{POWER_ON_NOTES.path}/n3") for node in world.nodes.values())

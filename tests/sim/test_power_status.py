@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from kvmha.alert import power_on
 from kvmha.features.metrics import ups_collector
 from kvmha.features.metrics.samples import Samples, render
+from kvmha.store.files import POWER_ON_NOTES
 from tests.fakes import FakeHost
 from tests.sim import clusters, invariants, remedies
 from tests.sim.test_dead_owners import dead_in_drain, drained_n3, held_by_all
@@ -62,14 +62,14 @@ def test_what_a_node_has_left_that_died_in_its_drain():
 def test_a_node_that_is_to_stay_off_is_not_promised_its_power():
     world = drained_n3()
     invariants.cut_power(world, world.nodes["n3"])
-    assert world.wait_until(lambda: world.nodes["n1"].files.find(f"{power_on.NOTES_FOLDER}/n3"), 60)
+    assert world.wait_until(lambda: world.nodes["n1"].files.find(f"{POWER_ON_NOTES.path}/n3"), 60)
     assert read_lines(world) == []
 
 
 def test_a_fenced_node_that_nobody_has_switched_on_yet():
     world = clusters.three_nodes()
     invariants.cut_power(world, world.nodes["n3"])
-    assert world.wait_until(lambda: world.nodes["n1"].files.find(f"{power_on.NOTES_FOLDER}/n3"), 60)
+    assert world.wait_until(lambda: world.nodes["n1"].files.find(f"{POWER_ON_NOTES.path}/n3"), 60)
     (line,) = read_lines(world)
     assert line.startswith("reduced: n3: fenced 0 s ago, and not switched on yet; this node does it in 3 min")
 

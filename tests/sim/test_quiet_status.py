@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-from kvmha.actions.pools import stored_samples
 from kvmha.policy import survivor
+from kvmha.store.files import POOL_SAMPLES
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import pair
 from tests.sim.guests import STOP
@@ -76,7 +76,7 @@ def test_a_person_is_asked_to_set_the_survivor_only_where_no_timer_does():
 
 def test_a_pool_is_measured_before_it_has_a_disk():
     world = pair.empty_pair()
-    run(world, "n1", "rm", "-f", stored_samples.LATEST)
+    run(world, "n1", "rm", "-f", POOL_SAMPLES.path)
     world.sleep(70)
     assert [(pool["name"], pool["level"]) for pool in Status(world).values["pools"]] == [
         ("fast", "well"),

@@ -5,8 +5,7 @@ from __future__ import annotations
 import json
 
 from kvmha.actions.command_frame import tasks
-from kvmha.alert import power_on
-from kvmha.store.files import TASK_LOCKS, TASKS
+from kvmha.store.files import POWER_ON_NOTES, TASK_LOCKS, TASKS
 from tests.sim import clusters, faults
 from tests.sim.moments import held
 from tests.sim.tools import timers
@@ -51,10 +50,10 @@ def test_the_timer_of_a_pair_leaves_one_task_for_its_delay():
 def test_a_node_that_stays_off_is_a_failed_task_and_a_full_disk_hides_no_answer():
     world = clusters.three_nodes()
     n1 = world.nodes["n1"]
-    n1.files.put(f"{power_on.NOTES_FOLDER}/n4", "0")
+    n1.files.put(f"{POWER_ON_NOTES.path}/n4", "0")
     assert "n4: may still be off" in world.kvmha("n1", "fence power-on", rc=1).out
     assert list_tasks(world, "fence power-on") == [("root", "n4", tasks.FAILED)]
-    n1.files.put(f"{power_on.NOTES_FOLDER}/n4", "0")
+    n1.files.put(f"{POWER_ON_NOTES.path}/n4", "0")
     faults.inject(world, faults.FULL_VAR, n1)
     assert "n4: may still be off" in world.kvmha("n1", "fence power-on", rc=1).out
     assert "no drill is running" in world.kvmha("n1", "drill abort", rc=0).out

@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.policy.units import GIB, MIB
 from kvmha.storage import layers
-from kvmha.tools.block import lvm
+from kvmha.store.files import THIN_METADATA
 from tests.sim import clusters, invariants
 from tests.sim.guests import END, REWIND
 from tests.sim.moments import held
@@ -135,7 +135,7 @@ def test_the_watch_releases_the_metadata_snapshot_of_a_dead_backup_and_the_pool_
     world.sleep(60)
     assert pool.metadata_snapshot is None
     assert pool.used < used
-    assert not world.nodes["n1"].files.names(lvm.METADATA_MARKS)
+    assert not world.nodes["n1"].files.names(THIN_METADATA.path)
 
 
 def test_the_metadata_snapshot_of_another_program_stays_and_is_named():

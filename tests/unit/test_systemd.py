@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.alert import power_on
 from kvmha.cli import main
 from kvmha.features.incidents import writer
-from kvmha.store.files import DRILL_UNDER_WAY
+from kvmha.store.files import DRILL_UNDER_WAY, POWER_ON_NOTES
 from kvmha.tools.systemd import background, systemctl
 from tests.fakes import FakeHost
 
@@ -150,5 +149,5 @@ def test_the_decisions_of_the_cluster_are_what_the_reports_of_incidents_wait_for
 
 
 def test_after_a_boot_the_notes_of_the_alert_agent_are_looked_for(checkout):
-    assert f"ConditionDirectoryNotEmpty={power_on.NOTES_FOLDER}\n" in units(checkout, "service")["kvmha-power-on"]
-    assert f"waiting={power_on.NOTES_FOLDER}\n" in (checkout / "handlers/power-on").read_text()
+    assert f"ConditionDirectoryNotEmpty={POWER_ON_NOTES.path}\n" in units(checkout, "service")["kvmha-power-on"]
+    assert f"waiting={POWER_ON_NOTES.path}\n" in (checkout / "handlers/power-on").read_text()

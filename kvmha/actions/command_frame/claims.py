@@ -10,7 +10,6 @@ cluster, and all nodes get the attributes in one order: so of two commands, at l
 from __future__ import annotations
 
 import contextlib
-import json
 import re
 from collections.abc import Callable, Iterable, Iterator
 
@@ -19,14 +18,13 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.claims import STOP, Claim, describe, is_rival, makes_way
-from kvmha.record import plain
+from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.store.decoding import from_plain
 from kvmha.store.files import OWN_CLAIMS
+from kvmha.store.row import Unreadable
 from kvmha.tools.pacemaker import attrd_updater
 
 ATTRIBUTE = "kvmha-claims"
-FORMAT = 1
 
 TIMEOUT_S = 30.0
 POLL_S = 0.05
@@ -40,13 +38,18 @@ WAY_LIMIT_S = 60.0
 WAY_POLL_S = 1.0
 
 
+class NodeClaims(Record):
+    """The claims of one node."""
+
+    claims: tuple[Claim, ...]
+    ended: str = ""
+    """The task whose claim has ended last."""
+
+
 def read_own(host: Host) -> list[Claim]:
     """Return the claims of the commands that run on this node."""
-    try:
-        claims = _parse(host.read(OWN_CLAIMS.path))
-    except (OSError, CommandError):
-        return []
-    return [claim for claim in claims if tasks.is_running(host, claim.task)]
+    stored = OWN_CLAIMS.read(host, NodeClaims) or NodeClaims(claims=())
+    return [claim for claim in stored.claims if tasks.is_running(host, claim.task)]
 
 
 def query(access: NodeAccess) -> list[Claim]:
@@ -193,9 +196,9 @@ def _store(host: Host, edit: Callable[[list[Claim]], list[Claim]], *, is_cluster
         )
     try:
         claims = edit(read_own(host))
-        text = json.dumps({"format": FORMAT, "claims": plain(claims), "ended": ended}, separators=(",", ":"))
+        text = OWN_CLAIMS.render(NodeClaims(claims=tuple(claims), ended=ended))
         if claims:
-            host.write(OWN_CLAIMS.path, text)
+            OWN_CLAIMS.write_text(host, text)
         if is_cluster:
             # Without the signs that versions of Pacemaker escape in different ways.
             value = re.sub(r"[&<>']|\\\\", lambda sign: f"\\u{ord(sign[0][0]):04x}", text).replace('"', "'")
@@ -213,11 +216,8 @@ def _query_published(host: Host) -> list[Claim] | None:
     return None if values is None else [claim for text in values.values() for claim in _parse(text.replace("'", '"'))]
 
 
-def _parse(text: str) -> list[Claim]:
+def _parse(text: str) -> tuple[Claim, ...]:
     try:
-        values = json.loads(text)
-        if values["format"] > FORMAT:
-            raise CommandError((f"{ATTRIBUTE}:",), "written by a newer kvmha (upgrade kvmha on this node)")
-        return [from_plain(Claim, each) for each in values["claims"]]
-    except (ValueError, KeyError, TypeError) as error:
-        raise CommandError((f"{ATTRIBUTE}:",), f"cannot be parsed: {error}") from None
+        return OWN_CLAIMS.parse(text, NodeClaims).claims
+    except Unreadable as error:
+        raise CommandError((f"{ATTRIBUTE}:",), error.problem) from None

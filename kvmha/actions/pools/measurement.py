@@ -26,6 +26,7 @@ from kvmha.policy.pool_state import PoolFill, PoolProblem, PoolSample, name_firs
 from kvmha.policy.pools import READY, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN
 from kvmha.remedy import about, advise, with_remedy, with_subject
+from kvmha.store.files import POOL_SAMPLES
 from kvmha.tools.ceph import health
 from kvmha.tools.pacemaker import pacemaker_errors
 
@@ -87,7 +88,7 @@ def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
             stored_samples.remove(host)
     except OSError as error:
         pools.report(
-            f"{stored_samples.LATEST}: cannot write: {error.strerror} (kvmha status cannot show how full pools are)"
+            f"{POOL_SAMPLES.path}: cannot write: {error.strerror} (kvmha status cannot show how full pools are)"
         )
     return tuple(samples.values())
 

@@ -5,7 +5,6 @@ A file that is missing or damaged is no samples.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
@@ -13,55 +12,50 @@ from kvmha.policy import pool_state
 from kvmha.policy.pool_growth import Point
 from kvmha.policy.pool_state import PoolSample, PoolState
 from kvmha.policy.pools import PoolDisk
-from kvmha.record import Record, plain
-from kvmha.store.decoding import from_plain
-from kvmha.store.files import POOL_HISTORY
+from kvmha.record import Record
+from kvmha.store.files import POOL_HISTORY, POOL_SAMPLES
 
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import Pool
     from kvmha.host import Host
 
-LATEST = "/var/lib/kvmha/pools/latest.json"
 
+class LatestSamples(Record):
+    """The last sample of each pool."""
 
-class _Latest(Record):
     samples: tuple[PoolSample, ...]
 
 
-class _History(Record):
+class PoolHistory(Record):
+    """How full the pools were."""
+
     points: Mapping[str, tuple[tuple[float, float, float], ...]]
 
 
 def read_latest(host: Host) -> tuple[PoolSample, ...]:
     """Return the last sample of each pool."""
-    try:
-        return from_plain(_Latest, json.loads(host.read(LATEST))).samples
-    except (OSError, ValueError):
-        return ()
+    return (POOL_SAMPLES.read(host, LatestSamples) or LatestSamples(samples=())).samples
 
 
 def write_latest(host: Host, samples: Iterable[PoolSample]) -> None:
     """Store the last sample of each pool. Raises OSError."""
-    host.write(LATEST, json.dumps(plain(_Latest(samples=tuple(samples)))))
+    POOL_SAMPLES.write(host, LatestSamples(samples=tuple(samples)))
 
 
 def read_history(host: Host) -> dict[str, tuple[Point, ...]]:
     """Return how full the pools were, by the keys under which that was written."""
-    try:
-        return dict(from_plain(_History, json.loads(host.read(POOL_HISTORY.path))).points)
-    except (OSError, ValueError):
-        return {}
+    return dict((POOL_HISTORY.read(host, PoolHistory) or PoolHistory(points={})).points)
 
 
 def write_history(host: Host, points: Mapping[str, tuple[Point, ...]]) -> None:
     """Store how full the pools were. Raises OSError."""
-    host.write(POOL_HISTORY.path, json.dumps(plain(_History(points=points)), separators=(",", ":")))
+    POOL_HISTORY.write(host, PoolHistory(points=points))
 
 
 def remove(host: Host) -> None:
     """Forget all pools, which also ends the runs of kvmha-pools.service. Raises OSError."""
     POOL_HISTORY.remove(host)
-    host.remove(LATEST)
+    POOL_SAMPLES.remove(host)
 
 
 def find_sample(samples: Iterable[PoolSample], pool: Pool) -> PoolSample:

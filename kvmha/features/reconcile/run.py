@@ -57,12 +57,11 @@ from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.resources.virtual_domain import start_time
 from kvmha.storage import definition_copies
+from kvmha.store.files import WATCH_LOCK
 from kvmha.tools.linux import run_space
 from kvmha.tools.pacemaker import consent, lost_nodes, node_clocks, rest
 from kvmha.tools.pacemaker.cib import Element, disk_records, node_status
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
-
-LOCK = "/run/kvmha/watch.lock"
 
 HISTORY_WAIT_S = 6.0
 HISTORY_INTERVAL_S = 3.0
@@ -77,7 +76,7 @@ class Step(NamedTuple):
 
 def remove_history_soon(host: Host) -> None:
     """Have ended migrations forgotten, or leave that to the timer if more migrates. Raises CommandError."""
-    lock = host.lock(LOCK, timeout=HISTORY_WAIT_S)
+    lock = host.lock(WATCH_LOCK.path, timeout=HISTORY_WAIT_S)
     if lock is None:
         return
     try:
@@ -112,12 +111,12 @@ def run_watch(host: Host, say: Callable[[str], None]) -> list[str]:
 def _take_lock(host: Host, say: Callable[[str], None]) -> int | None:
     """Return the lock if it is free. /run is remounted for it only while a fencing may have to be tried again."""
     try:
-        return host.lock(LOCK, timeout=0.0)
+        return host.lock(WATCH_LOCK.path, timeout=0.0)
     except OSError:
         if not lost_nodes.has_any(host, timeout=QUERY_TIMEOUT_S):
             raise
     run_space.try_to_make_writable(host, say, timeout=QUERY_TIMEOUT_S)
-    return host.lock(LOCK, timeout=0.0)
+    return host.lock(WATCH_LOCK.path, timeout=0.0)
 
 
 def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list[str]:

@@ -28,14 +28,9 @@ from kvmha.policy.claims import READ
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
 from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
+from kvmha.store.files import BEGUN_SNAPSHOTS
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib
-
-BEGUN = "/var/lib/kvmha/snapshots-begun"
-"""Has a file for each guest in whose images this node makes a snapshot, with its id.
-
-Without it, what a killed command has left would look like a snapshot of which a disk was removed later.
-"""
 
 NO_LABEL = SnapshotRecord()
 
@@ -138,7 +133,7 @@ class ImageMaker:
         self._host = host
         self._images = images
         self._volumes = volumes
-        self._mark = f"{BEGUN}/{images.guest}"
+        self._mark = f"{BEGUN_SNAPSHOTS.path}/{images.guest}"
         sizes = images.prepare(kind)
         self._part = DiskSnapshot(id="", guest=images.guest, at=choose_date(host, kind), kind="", disks=sizes)
 

@@ -11,6 +11,7 @@ from xml.parsers import expat
 
 from kvmha.host import CommandError, Host
 from kvmha.record import Record
+from kvmha.store.files import THIN_METADATA, THIN_METADATA_LOCK
 from kvmha.tools.block import dmsetup
 
 TIMEOUT_S = 60.0
@@ -25,14 +26,6 @@ GROUP_COLUMNS = "lv_name,segtype,origin,lv_size,vg_extent_size,data_percent,meta
 
 UNDISTURBED = ("setsid", "--wait", "ionice", "--class", "best-effort")
 """Keeps a command from our timeout's SIGKILL and from a backup's idle priority: lvcreate suspends the origin's I/O."""
-
-METADATA_LOCK = "/run/kvmha/thin-metadata.lock"
-
-METADATA_MARKS = "/var/lib/kvmha/thin-metadata"
-"""Has a file for each pool whose metadata snapshot is ours. A pool has only one, and keeps it through a power cut.
-
-Until it is released, the pool frees no block that was in use when it was made.
-"""
 
 FAULTY_DELTA = re.compile(r"\b1\.0\.[0-5]\b")
 """Versions of thin_delta that can take a changed block for the same (fixed in thin-provisioning-tools 1.0.6)."""
@@ -316,9 +309,9 @@ def _metadata_snapshot(host: Host, pool: ThinPool) -> Iterator[None]:
     """Keep a copy of the pool's metadata that does not change. Raises CommandError if another program has one."""
     name = pool.device.rpartition("/")[2]
     message = _message_argv(name)
-    mark = f"{METADATA_MARKS}/{name}"
+    mark = f"{THIN_METADATA.path}/{name}"
     in_use = f"cannot read the metadata of the thin pool {pool.name}: in use by another program"
-    lock = host.lock(METADATA_LOCK, timeout=DELTA_TIMEOUT_S)
+    lock = host.lock(THIN_METADATA_LOCK.path, timeout=DELTA_TIMEOUT_S)
     if lock is None:
         raise CommandError(message, in_use)
     try:
@@ -342,14 +335,14 @@ def release_metadata_snapshots(host: Host) -> list[str] | None:
 
     None while a command is at work. A pool that is not active keeps its mark.
     """
-    if not host.list_names(METADATA_MARKS):
+    if not THIN_METADATA.list_entries(host):
         return []
-    lock = host.lock(METADATA_LOCK, timeout=0.0)
+    lock = host.lock(THIN_METADATA_LOCK.path, timeout=0.0)
     if lock is None:
         return None
     try:
         released = []
-        marks = host.list_names(METADATA_MARKS)
+        marks = THIN_METADATA.list_entries(host)
         for device, has_snapshot in _query_metadata_snapshots(host).items():
             name = device.removesuffix(dmsetup.POOL_SUFFIX)
             if name not in marks:
@@ -357,7 +350,7 @@ def release_metadata_snapshots(host: Host) -> list[str] | None:
             if has_snapshot:
                 host.run(*_message_argv(name), "release_metadata_snap", timeout=TIMEOUT_S)
                 released.append(dmsetup.name_pool(device))
-            host.remove(f"{METADATA_MARKS}/{name}")
+            host.remove(f"{THIN_METADATA.path}/{name}")
         return released
     finally:
         host.unlock(lock)
@@ -365,10 +358,10 @@ def release_metadata_snapshots(host: Host) -> list[str] | None:
 
 def query_foreign_snapshots(host: Host) -> list[str]:
     """Return the pools with a metadata snapshot of another program. Raises CommandError."""
-    before = host.list_names(METADATA_MARKS)
+    before = THIN_METADATA.list_entries(host)
     held = [device for device, has_snapshot in _query_metadata_snapshots(host).items() if has_snapshot]
     # One of ours may have ended or begun meanwhile.
-    marks = {*before, *host.list_names(METADATA_MARKS)}
+    marks = {*before, *THIN_METADATA.list_entries(host)}
     return [dmsetup.name_pool(device) for device in held if device.removesuffix(dmsetup.POOL_SUFFIX) not in marks]
 
 

@@ -9,17 +9,14 @@ The clocks are kept as their times at zero of this node's monotonic clock: a jum
 from __future__ import annotations
 
 import contextlib
-import json
 from collections.abc import Mapping
 
 from kvmha.host import Host
-from kvmha.record import Record, plain
-from kvmha.store.decoding import from_plain
+from kvmha.record import Record
+from kvmha.store.files import CLOCKS
 from kvmha.tools.pacemaker import attrd_updater
 
 ATTRIBUTE = "kvmha-clock"
-
-FILE = "/run/kvmha/clocks.json"
 
 TIMEOUT_S = 5.0
 
@@ -77,7 +74,7 @@ def compare(host: Host, here: str) -> None:
         attrd_updater.write(host, ATTRIBUTE, _format(own), timeout=TIMEOUT_S)
     after = Comparison(own=own, readings=readings, bounds=bounds, zeros=zeros)
     if after != before:
-        host.write(FILE, json.dumps(plain(after)))
+        CLOCKS.write(host, after)
 
 
 def read_differences(host: Host) -> dict[str, float]:
@@ -101,9 +98,7 @@ def _list_zeros(readings: Mapping[str, Reading]) -> dict[str, int]:
 
 
 def _read(host: Host) -> Comparison:
-    with contextlib.suppress(OSError, ValueError):
-        return from_plain(Comparison, json.loads(host.read(FILE)))
-    return Comparison()
+    return CLOCKS.read(host, Comparison) or Comparison()
 
 
 def _format(reading: Reading) -> str:

@@ -29,7 +29,7 @@ def with_held_back():
     for _ in range(3):
         world.finish(node.spawn(("alert",), play=lambda _: alert.tell(node.host, "backup-failed", "web1", "no room")))
     for suffix in ("", ".lock"):
-        own, lasting = (path + suffix for path in channels.STATE_FILES)
+        own, lasting = (file.path + suffix for file in channels.STATE_FILES)
         node.files.put(lasting, node.files.read(own))
         node.files.remove(own)
     return world

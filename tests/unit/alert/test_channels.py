@@ -14,7 +14,7 @@ from kvmha import alert, system_log
 from kvmha.alert import Alert, channels, held_back, pacemaker_alert
 from kvmha.cli.main import main
 from kvmha.host import CommandMissing, Host
-from kvmha.store.files import ALERT_CONF
+from kvmha.store.files import ALERT_CONF, SENT_ALERTS
 from kvmha.tools import alert_conf
 from kvmha.tools.alert_conf import Channels
 from tests.unit.alert.test_alert import Listener
@@ -137,7 +137,7 @@ def test_a_flood_ends_at_the_most_of_an_hour_and_the_journal_has_all(host):
 @pytest.mark.parametrize("state", [b"{", b"[]", b'{"last": 5}', b'{"last": {"fenced n2": 1}}', OSError(13, "no")])
 def test_what_was_remembered_may_be_broken_and_it_is_told(host, state):
     configured(host, "mail root")
-    for path in channels.STATE_FILES:
+    for path in (file.path for file in channels.STATE_FILES):
         host.files[path] = state
     assert alert.send(host, FENCED, seconds=30) == ("mail root",)
 
@@ -179,7 +179,7 @@ def test_what_was_held_back_is_told_once_at_the_end_of_the_hour(host):
     configured(host, "mail root", "most 1")
     for number in (1, 2, 2, 3):
         alert.send(host, FENCED.replace(subject=f"n{number}"), seconds=30, recipient="ops@example.org")
-    host.commands["chown", f"--reference={channels.STATE_FILES[0]}.lock", channels.STATE_FILES[0]] = ""
+    host.commands["chown", f"--reference={SENT_ALERTS.path}.lock", SENT_ALERTS.path] = ""
     host.given.clear()
     assert main(["alerts", "--tell", "--json"], host) == 0
     mails = [message_from_string(text) for text in host.given if text.startswith("To:")]
@@ -229,7 +229,7 @@ def test_each_recipient_of_one_event_hears_of_it_and_the_file_once(host):
             pacemaker_alert.run({**event, **more}, host)
     told = [message_from_string(text)["To"] for text in host.given if text.startswith("To:")]
     assert told == ["root", "ops@example.org", "noc@example.org"]
-    assert held_back.read_counts(host, channels.STATE_FILES[0])[""] == {"node-lost n2": 1}
+    assert held_back.read_counts(host, SENT_ALERTS)[""] == {"node-lost n2": 1}
 
 
 @pytest.mark.parametrize(
@@ -326,7 +326,7 @@ def server():
 
 
 def test_a_webhook_gets_json_and_a_refusal_is_noticed(server, tmp_path, monkeypatch):
-    monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
+    monkeypatch.setattr(channels, "STATE_FILES", (SENT_ALERTS.replace(place=str(tmp_path / "state.json")),))
     assert channels.send(Host(), FENCED, Channels(webhooks=(server,)), seconds=20) == (("webhook",), ())
     (told,) = Sink.heard
     assert (told["type"], told["kind"], told["subject"]) == ("application/json", "fenced", "n2")
@@ -339,7 +339,7 @@ def test_a_webhook_gets_json_and_a_refusal_is_noticed(server, tmp_path, monkeypa
 
 @pytest.mark.parametrize("code", [300, 301, 302, 303, 307, 308])
 def test_a_webhook_that_redirects_has_heard_nothing_and_names_the_address_to_write(server, tmp_path, monkeypatch, code):
-    monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
+    monkeypatch.setattr(channels, "STATE_FILES", (SENT_ALERTS.replace(place=str(tmp_path / "state.json")),))
     Sink.code = code
     Sink.location = "/new"
     heard, failed = channels.send(Host(), FENCED, Channels(webhooks=(server,)), seconds=20)
@@ -350,7 +350,7 @@ def test_a_webhook_that_redirects_has_heard_nothing_and_names_the_address_to_wri
 
 
 def test_something_else_than_a_web_server_is_named(tmp_path, monkeypatch):
-    monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
+    monkeypatch.setattr(channels, "STATE_FILES", (SENT_ALERTS.replace(place=str(tmp_path / "state.json")),))
     with socket.create_server(("127.0.0.1", 0)) as ssh:
 
         def greet():
@@ -366,7 +366,7 @@ def test_something_else_than_a_web_server_is_named(tmp_path, monkeypatch):
 
 
 def test_nobody_at_the_other_end_costs_no_more_than_the_time(tmp_path, monkeypatch):
-    monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
+    monkeypatch.setattr(channels, "STATE_FILES", (SENT_ALERTS.replace(place=str(tmp_path / "state.json")),))
     heard, failed = channels.send(Host(), FENCED, Channels(webhooks=("http://127.0.0.1:9/x",)), seconds=5)
     assert heard == ()
     assert "webhook" in failed[0]
@@ -377,7 +377,7 @@ def test_a_real_program_gets_the_mail_through_its_standard_input(tmp_path, monke
     program = tmp_path / "sendmail"
     program.write_text(f'#!/bin/sh\necho "$@" >{tmp_path}/words\ncat >{tmp_path}/mail\n')
     program.chmod(0o755)
-    monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
+    monkeypatch.setattr(channels, "STATE_FILES", (SENT_ALERTS.replace(place=str(tmp_path / "state.json")),))
     monkeypatch.setattr("kvmha.host.PATH", (str(tmp_path), "/usr/bin", "/bin"))
     found = channels.send(Host(), FENCED.replace(sentence="one\n.\ntwo"), Channels(mail=("root",)), seconds=20)
     assert found == (("mail root",), ())

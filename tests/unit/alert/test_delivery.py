@@ -15,7 +15,7 @@ from aiosmtpd.controller import Controller
 from kvmha import alert, system_log
 from kvmha.alert import Alert, channels
 from kvmha.host import Host
-from kvmha.store.files import ALERT_CONF, ALERT_PROGRAMS
+from kvmha.store.files import ALERT_CONF, ALERT_PROGRAMS, SENT_ALERTS
 from tests.places import relocate
 
 FENCED = Alert(kind="fenced", subject="n2", sentence="fencing of n2: größer\n.\nthe end", facts={"rc": "0"})
@@ -56,7 +56,7 @@ def machine(tmp_path, monkeypatch):
     """The real machine with files of its own; the journal is a list."""
     host = Later()
     host.logged = []
-    monkeypatch.setattr(channels, "STATE_FILES", (str(tmp_path / "state.json"),))
+    monkeypatch.setattr(channels, "STATE_FILES", (SENT_ALERTS.replace(place=str(tmp_path / "state.json")),))
     relocate(monkeypatch, ALERT_CONF, str(tmp_path / "alert.conf"))
     relocate(monkeypatch, ALERT_PROGRAMS, str(tmp_path / "alert.d"))
     monkeypatch.setattr(system_log, "write", lambda _identifier, text, **_options: host.logged.append(text))

@@ -11,7 +11,7 @@ from kvmha.alert import boot_loop, power_on, transient_standby
 from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
-from kvmha.store.files import DRILL_OBSERVER
+from kvmha.store.files import DRILL_OBSERVER, POWER_ON_NOTES
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon, crm_node, stonith_admin
 from tests.fakes import HANGS, FakeHost
@@ -99,7 +99,7 @@ def test_it_is_switched_on_where_nothing_can_be_written(host):
 
 
 def test_it_is_switched_on_where_its_note_hangs(host, monkeypatch):
-    host.files[f"{power_on.NOTES_FOLDER}/n3"] = HANGS
+    host.files[f"{POWER_ON_NOTES.path}/n3"] = HANGS
     monkeypatch.setattr(host, "remove", host.read)
     assert power_on.run(EVENT, host) == 0
     assert ON in host.ran
@@ -157,7 +157,7 @@ def test_it_is_not_switched_on_without_need(host, seen):
     ids=["still a member", "no history yet", "second request"],
 )
 def test_what_the_cluster_shows_just_after_a_fencing_leaves_no_node_off(host, first, seconds):
-    host.write(f"{power_on.NOTES_FOLDER}/n3", str(host.wall_clock()))
+    host.write(f"{POWER_ON_NOTES.path}/n3", str(host.wall_clock()))
     host.commands[crm_mon.ARGV] = first
     host.after(seconds, lambda: host.commands.update({crm_mon.ARGV: status(REBOOT)}))
     power_on.run(EVENT, host)
@@ -167,7 +167,7 @@ def test_what_the_cluster_shows_just_after_a_fencing_leaves_no_node_off(host, fi
 
 
 def test_people_are_told_of_a_node_whose_second_fencing_never_ends(host):
-    host.write(f"{power_on.NOTES_FOLDER}/n3", str(host.wall_clock()))
+    host.write(f"{POWER_ON_NOTES.path}/n3", str(host.wall_clock()))
     host.commands[crm_mon.ARGV] = status(REBOOT, ("reboot", "pending", ""))
     for seconds, kinds in ((power_on.OVERDUE_S, []), (power_on.STUCK_S, ["power-on-failed"])):
         host.sleep(seconds)
@@ -233,7 +233,7 @@ def test_who_takes_over_from_a_coordinator_that_died_before_it_did_so_does_it(ho
     assert host.ran[-1] == ON
 
 
-NOTE = f"{power_on.NOTES_FOLDER}/n3"
+NOTE = f"{POWER_ON_NOTES.path}/n3"
 
 
 def test_a_coordinator_whose_death_is_noticed_late_is_taken_over_from(host):

@@ -19,7 +19,7 @@ from kvmha.host import CommandError, CommandTimeout, Completed
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.pools import READY, PoolDisk, PoolUse
 from kvmha.policy.protection import ProtectionStatus
-from kvmha.store.files import POOL_HISTORY
+from kvmha.store.files import POOL_HISTORY, POOL_SAMPLES
 from kvmha.tools.ceph import cluster as ceph
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
@@ -110,7 +110,7 @@ def test_the_disk_below_a_missing_mount_is_not_measured():
 @pytest.mark.parametrize("text", ["", "[]", '{"samples": [{"name": 1}]}', '{"points": {"folder /nas": [[1]]}}'])
 def test_damaged_samples_are_none_and_are_replaced(text):
     node = Node()
-    node.write(stored_samples.LATEST, text)
+    node.write(POOL_SAMPLES.path, text)
     node.write(POOL_HISTORY.path, text)
     assert node.points(NAS, FAST) == {"nas": ("unknown", "nas: not measured on this node yet")}
     assert node.measure(NAS)["nas"][0] == "well"

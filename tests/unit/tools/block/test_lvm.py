@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+from kvmha.store.files import THIN_METADATA
 from kvmha.tools.block import dmsetup, lvm
 from tests.fakes import FakeHost
 
@@ -73,7 +74,7 @@ def test_the_metadata_snapshot_of_another_program_is_left_alone(host):
 
 
 def test_one_that_a_dead_run_has_left_is_released(host):
-    host.files[f"{lvm.METADATA_MARKS}/vg-pool"] = b""
+    host.files[f"{THIN_METADATA.path}/vg-pool"] = b""
     host.commands.update({RELEASE: "", RESERVE: (1, "", "")})
     lvm.query_delta(host, VOLUME, VOLUME, BLOCK)
     assert host.ran == [VERSION, RELEASE, RESERVE]
@@ -84,11 +85,11 @@ def test_only_a_marked_snapshot_is_released_and_a_pool_that_is_not_active_keeps_
     line = "{}-tpool: 0 8192 thin-pool 1 9/99 0/64 {} rw discard_passdown queue_if_no_space - 1\n"
     host.commands[dmsetup.THIN_POOLS_ARGV] = line.format("vg-pool", root) + line.format("my--vg-a--b", "23")
     host.commands[RELEASE] = ""
-    host.files.update({f"{lvm.METADATA_MARKS}/vg-{name}": b"" for name in ("pool", "inactive")})
+    host.files.update({f"{THIN_METADATA.path}/vg-{name}": b"" for name in ("pool", "inactive")})
     assert lvm.query_foreign_snapshots(host) == ["my-vg/a-b"]
     assert lvm.release_metadata_snapshots(host) == released
     assert host.ran.count(RELEASE) == len(released)
-    assert host.list_names(lvm.METADATA_MARKS) == ["vg-inactive"]
+    assert host.list_names(THIN_METADATA.path) == ["vg-inactive"]
 
 
 def test_a_thin_delta_that_misses_changes_is_not_asked(host):
