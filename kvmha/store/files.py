@@ -49,7 +49,9 @@ DEFINITION_COPY = File(
     is_secret=True,
     most_bytes=32 << 20,
 )
-KNOWN_GUESTS = File(place=f"{LIB}/VirtualDomain/", content="guests whose definition may be absent", is_note=True)
+KNOWN_GUESTS = File(
+    place=f"{LIB}/VirtualDomain/", content="guests whose definition may be absent", record=TEXT, is_note=True
+)
 GUEST_FILES = File(place=f"{LIB}/guests/", content="definitions of removed guests; unfinished new ones", is_secret=True)
 FIRMWARE_COPIES = File(place=f"{LIB}/firmware/", content="UEFI variables and TPMs", is_secret=True)
 SNAPSHOT_RECORDS = File(
@@ -219,11 +221,12 @@ SEEDS = File(place=f"{RUN}/first-boot/", content="seeds for cloud-init", is_secr
 INSTALLATIONS = File(place=f"{RUN}/installations/", content="events of guests that are being installed", is_secret=True)
 DISK_PIECES = File(place=f"{RUN}/disk-pieces/", content="where a backup mounts disks", is_secret=True)
 REPOSITORY_MOUNT = File(place=f"{RUN}/repository/", content="where a restore mounts backups", is_secret=True)
+COLLECTOR_SOCKETS = File(place=f"{RUN}-collector/", content="sockets of `kvmha-collector.service`")
 CIB_DRAFTS = File(place=f"{RUN}/", content="CIBs for `crm_diff`", is_secret=True, suffix=".xml")
 RENDERED = File(place=f"{RUN}/rendered/", content="files that are about to be installed", is_secret=True)
 PCSD_TOKEN = File(place=f"{RUN}/pcsd-token", content="a token for pcs", is_secret=True)
 DRILL_LOG = File(place=f"{RUN}/drill.log", content="the output of a fault's commands")
-DRILL_INPUT = File(place=f"{RUN}/drill.given", content="the input of a fault's commands", is_secret=True)
+DRILL_INPUT = File(place=f"{RUN}/drill.given", content="the input of a fault's commands")
 DRILL_TABLE = File(place=f"{RUN}/drill.table", content="the table of a device that a drill has changed", is_secret=True)
 
 # The beginnings of such paths.

@@ -39,9 +39,10 @@ def pages(checkout):
 
 
 @pytest.fixture(autouse=True)
-def own_journal(monkeypatch, tmp_path):
-    """Keep the tests' decisions out of the machine's journal."""
-    relocate(monkeypatch, DECISIONS, str(tmp_path / "decisions"))
+def own_journal(request, monkeypatch, tmp_path):
+    """Keep the tests' decisions out of the machine's journal. The manual's pages name its real place."""
+    if "pages" not in request.fixturenames:
+        relocate(monkeypatch, DECISIONS, tmp_path / "decisions")
 
 
 @pytest.fixture(autouse=True)

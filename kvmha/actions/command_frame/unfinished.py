@@ -262,13 +262,13 @@ def _read_replicas(live: Document) -> Iterator[UnfinishedWork]:
 def write_note(host: Host, guest: str, fields: Iterable[str]) -> str:
     """Note on this node that a claimed guest is being made; return the command that makes it again."""
     command = advise(("kvmha", "guest", "create", guest, "--overwrite", *fields))
-    host.write(f"{GUEST_FILES.path}/{guest}{NOTE_SUFFIX}", command, mode=0o600)
+    GUEST_FILES.entry(guest + NOTE_SUFFIX).write_text(host, command)
     return command
 
 
 def remove_note(host: Host, guest: str) -> None:
     """Forget a guest that was being made."""
-    host.remove(f"{GUEST_FILES.path}/{guest}{NOTE_SUFFIX}")
+    GUEST_FILES.entry(guest + NOTE_SUFFIX).remove(host)
 
 
 def read_notes(host: Host) -> Iterator[UnfinishedWork]:

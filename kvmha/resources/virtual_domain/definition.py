@@ -114,7 +114,7 @@ def read_known_guest(agent: VirtualDomain, timeout: float) -> GuestIdentity | No
 
     Raises CommandTimeout.
     """
-    path = f"{KNOWN_GUESTS.path}/{agent.env.instance}"
+    path = KNOWN_GUESTS.entry(agent.env.instance).path
     try:
         text = agent.host.call_with_timeout(lambda: agent.host.read(path), what=path, timeout=timeout)
     except OSError:
@@ -127,11 +127,10 @@ def record_known_guest(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Record which guest the file ``config`` defines, if that is new; a failure is only logged."""
     if not agent.param("config"):
         return
-    path = f"{KNOWN_GUESTS.path}/{agent.env.instance}"
     text = f"source={agent.source}\nname={guest.name}\nuuid={guest.uuid}\n"
     try:
         if read_known_guest(agent, NOTE_LIMIT_S) != guest:
-            agent.host.write_note(path, text)
+            KNOWN_GUESTS.entry(agent.env.instance).write_text(agent.host, text)
     except (OSError, CommandTimeout) as error:
         agent.report.log(f"{guest.label}: cannot record its name and UUID: {error}", warning=True)
 

@@ -37,7 +37,7 @@ def claim_memory(agent: VirtualDomain, guest: GuestIdentity, needs: GuestMemory)
     try:
         with contextlib.suppress(OSError):
             lock = host.lock(MEMORY_LOCK.path, timeout=min(LOCK_LIMIT, agent.time_left() / 4))
-            host.write(f"{MEMORY_CLAIMS.path}/{agent.env.instance}", _render_claim(os.getpid(), guest, needed))
+            MEMORY_CLAIMS.entry(agent.env.instance).write_text(host, _render_claim(os.getpid(), guest, needed))
         claimed = _read_claims(host, agent.env.instance)
         return [available for need in needed if (available := _with_available(host, need, claimed)) is not None]
     finally:
@@ -51,7 +51,7 @@ def gather_memory(host: Host, needs: GuestMemory) -> list[MemoryNeed]:
 
 def release_claim(agent: VirtualDomain) -> None:
     """Remove the claim. A claim that is left behind ends with the process that made it."""
-    agent.host.remove(f"{MEMORY_CLAIMS.path}/{agent.env.instance}")
+    MEMORY_CLAIMS.entry(agent.env.instance).remove(agent.host)
 
 
 def _needed_memory(host: Host, needs: GuestMemory) -> list[MemoryNeed]:

@@ -7,7 +7,7 @@ import sys
 
 from tests.unit.store import samples
 
-newest = {samples.find_row(path).place: (path, text) for _release, path, text in samples.read_all()}
+newest = {samples.find_name(path): (path, text) for _release, path, text in samples.read_all()}
 texts = {path: samples.store_again(path, text) for path, text in newest.values()}
 (samples.FOLDER / f"{sys.argv[1]}.json").write_text(json.dumps(texts, indent=1, sort_keys=True) + "\n")
 (samples.FOLDER / "unreleased.json").unlink(missing_ok=True)
