@@ -97,9 +97,8 @@ def is_needed(host: Host) -> bool:
     Raises CommandError, UserError.
     """
     from kvmha.cluster.state.cluster_source import gather_live_snapshot
-    from kvmha.policy.failover import UP_TO_DATE_SCORE
 
     snapshot = gather_live_snapshot(host)
     online = {node.name for node in snapshot.members if node.is_online}
-    current = {each.disk for each in snapshot.replicas if each.node in online and (each.score or 0) >= UP_TO_DATE_SCORE}
+    current = {each.disk for each in snapshot.replicas if each.node in online and each.is_up_to_date}
     return not snapshot.is_quorate or any(each.disk not in current for each in snapshot.replicas)

@@ -54,7 +54,7 @@ def may_win(status: ClusterStatus) -> bool:
     # A reinstalled host must not replace the cluster's configuration by its empty one.
     if not status.resources:
         return False
-    replicas = [each for each in status.resources if each.agent.replace("::", ":") == DRBD_AGENT]
+    replicas = [each for each in status.resources if each.agent == DRBD_AGENT]
     if not replicas or not is_alone(status):
         return True
     prefixes = (PROMOTION_SCORE_PREFIX, *(f"master-{each.name.partition(':')[0]}" for each in replicas))

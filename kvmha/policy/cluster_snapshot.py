@@ -15,6 +15,7 @@ from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
 from kvmha.policy.own_constraints import OwnConstraint
+from kvmha.policy.promotion import PromotionScores
 from kvmha.policy.quorum import QuorumSettings
 from kvmha.policy.scores import INFINITY as INFINITY
 from kvmha.policy.scores import parse_score as parse_score
@@ -234,6 +235,18 @@ class ReplicaScore(Record):
     """Pacemaker's name of the primitive."""
     node: str
     score: int | None
+    scale: PromotionScores = PromotionScores()
+    """What the scores of its resource stand for."""
+
+    @property
+    def is_up_to_date(self) -> bool:
+        """Whether it is known to have current data."""
+        return self.scale.means_up_to_date(self.score or 0)
+
+    @property
+    def is_alone(self) -> bool:
+        """Whether it is known to be without its peer."""
+        return self.score == self.scale.alone != self.scale.best
 
 
 REDUCED = (190, 191)
@@ -356,6 +369,10 @@ class ClusterSnapshot(Record):
     def replica_scores(self, disk: str) -> Mapping[str, int | None]:
         """Return the promotion score of each side of a DRBD resource, by node."""
         return {replica.node: replica.score for replica in self.replicas if replica.disk == disk}
+
+    def up_to_date_nodes(self, disk: str) -> list[str]:
+        """Return the nodes on which a DRBD resource is known to be up to date."""
+        return sorted({replica.node for replica in self.replicas if replica.disk == disk and replica.is_up_to_date})
 
 
 def add_scores(*scores: int) -> int:

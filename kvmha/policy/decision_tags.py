@@ -67,6 +67,7 @@ PLACES = {
     "preflight": "preflight_context:Preflight",
     "preflight-context": "preflight_context:PreflightContext",
     "proof-record": "backup_records:ProofRecord",
+    "promotion-scores": "promotion:PromotionScores",
     "quorum-part": "quorum.votes:Part",
     "quorum-rules": "quorum.votes:QuorumRules",
     "quorum-settings": "quorum.votes:QuorumSettings",

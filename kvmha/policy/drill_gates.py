@@ -274,11 +274,8 @@ def _watchdog_gate(target: str, *, is_proven: bool, around: DrillContext) -> Gat
 
 def check_disks(snapshot: ClusterSnapshot) -> Gate:
     """Return the gate that every DRBD resource is up to date on two nodes."""
-    short = []
-    for disk in sorted({replica.disk for replica in snapshot.replicas}):
-        scores = snapshot.replica_scores(disk).values()
-        if sum((score or 0) >= failover.UP_TO_DATE_SCORE for score in scores) < 2:
-            short.append(disk)
+    disks = sorted({replica.disk for replica in snapshot.replicas})
+    short = [disk for disk in disks if len(snapshot.up_to_date_nodes(disk)) < 2]
     if short:
         message = f"{', '.join(short)}: not up to date on two nodes"
         return Gate(name=DISKS, is_open=False, said=message, remedy=advise("kvmha drbd status", "shows the progress"))

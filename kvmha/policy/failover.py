@@ -24,9 +24,6 @@ ERROR: Final = "error"
 WARNING: Final = "warning"
 NOTE: Final = "note"
 
-UP_TO_DATE_SCORE = 1000
-"""The least promotion score of a replica that is up to date (policy/promotion: Scores.alone)."""
-
 
 class FailureEvent(Record):
     """Failures of a cluster at one moment, by the names of nodes."""
@@ -118,7 +115,7 @@ def find_data_holder(snapshot: ClusterSnapshot) -> str:
 def count_only_copies(snapshot: ClusterSnapshot, name: str) -> int:
     """Return how many disks are up to date on this node alone."""
     online = {node.name for node in snapshot.members if node.is_online}
-    current = [each for each in snapshot.replicas if each.node in online and (each.score or 0) >= UP_TO_DATE_SCORE]
+    current = [each for each in snapshot.replicas if each.node in online and each.is_up_to_date]
     return len(
         {each.disk for each in current if each.node == name} - {each.disk for each in current if each.node != name}
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-BMC_AGENTS = (
+_USUAL_CONTROLLERS = (
     "fence_ipmilan",
     "fence_idrac",
     "fence_ilo4",
@@ -13,10 +13,9 @@ BMC_AGENTS = (
     "fence_redfish",
     "fence_ipmilanplus",
 )
-"""Fence agents of controllers that live on the server's own power."""
 
 POWER_AGENTS = (
-    *BMC_AGENTS,
+    *_USUAL_CONTROLLERS,
     "fence_apc",
     "fence_apc_snmp",
     "fence_cyberpower_ssh",
@@ -40,7 +39,7 @@ and a node that is let in again without having booted goes on writing.
 """
 
 CONTROLLER_AGENTS = (
-    *BMC_AGENTS,
+    *_USUAL_CONTROLLERS,
     "fence_alom",
     "fence_amt",
     "fence_amt_ws",
@@ -59,6 +58,9 @@ CONTROLLER_AGENTS = (
     "external/ipmi",
 )
 """The fence agents of all management controllers. POWER_AGENTS does not grow with them: that would change devices."""
+
+CHASSIS_AGENTS = ("fence_drac5",)
+"""Those of them that can also switch a blade of a chassis, which a plug names."""
 
 STRIP_AGENTS = (
     "fence_apc",

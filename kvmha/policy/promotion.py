@@ -66,6 +66,20 @@ class PromotionScores(Record):
     alone: int = 1000
     best: int = 10000
 
+    def means_up_to_date(self, score: int) -> bool:
+        """Tell whether only a replica with current data has this score. DRBD 9 may lower one to its own."""
+        return score > self.remote and score >= min(self.alone, PromotionScores.alone)
+
+
+def parse_scores(text: str) -> PromotionScores | None:
+    """Read four whole numbers, none smaller than the one before; None if the text is anything else."""
+    words = text.split()
+    if len(words) != 4 or not all(word.isascii() and word.isdigit() for word in words):
+        return None
+    consistent, remote, alone, best = map(int, words)
+    scores = PromotionScores(consistent=consistent, remote=remote, alone=alone, best=best)
+    return scores if consistent <= remote <= alone <= best else None
+
 
 class PromotionScore(Record):
     """A promotion score with its reason; None if there must be none."""

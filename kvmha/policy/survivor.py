@@ -16,7 +16,6 @@ from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, REDUCED, ClusterSnapshot, Node, NodeFenceDevice, Resource
 from kvmha.policy.failover import (
     RACE_MARGIN_S,
-    UP_TO_DATE_SCORE,
     WARNING,
     Caution,
     count_only_copies,
@@ -148,9 +147,9 @@ def _is_pair(snapshot: ClusterSnapshot) -> bool:
 
 def _has_all_data(snapshot: ClusterSnapshot, node: str, rival: str) -> bool:
     """Tell whether a node has current disks, and its rival is there and has none."""
-    scores = [each.score or 0 for each in snapshot.replicas if each.node == rival]
+    has_data = any(each.is_up_to_date for each in snapshot.replicas if each.node == rival)
     is_online = any(each.name == rival and each.is_online for each in snapshot.members)
-    return is_online and find_data_holder(snapshot) == node and max(scores, default=0) < UP_TO_DATE_SCORE
+    return is_online and find_data_holder(snapshot) == node and not has_data
 
 
 def find_yielding_node(snapshot: ClusterSnapshot) -> str:

@@ -11,7 +11,7 @@ from typing import Final, Literal
 from kvmha.policy import action_times, failover, placement
 from kvmha.policy.action_times import PlanMoment
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource, ResourceKind
-from kvmha.policy.failover import ERROR, NOTE, UP_TO_DATE_SCORE, WARNING, Caution, FailoverOutlook, FailureEvent
+from kvmha.policy.failover import ERROR, NOTE, WARNING, Caution, FailoverOutlook, FailureEvent
 from kvmha.policy.placement import admission, node_attributes
 from kvmha.policy.scheduler_plan import PlannedChange, PlannedTransition
 from kvmha.policy.stopped_resources import NO_PLACE, NOT_STARTED, explain_no_start
@@ -345,7 +345,7 @@ def _stale_disk_cautions(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) -
             scores = planned.replica_scores(disk)
             for node in fate.after:
                 score = scores.get(node)
-                if score is None or score < UP_TO_DATE_SCORE:
+                if node not in planned.up_to_date_nodes(disk):
                     score_text = "has no score" if score is None else f"has the score {score}"
                     message = f"its disk {disk} on {node} {score_text}: it is not known to be up to date there"
                     yield Caution(code="disk-stale", severity=ERROR, subject=fate.name, said=message)

@@ -11,7 +11,6 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.policy import placement
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.placement import PlacementCluster, admission
 from kvmha.record import Record
 from kvmha.remedy import about, join, with_remedy
@@ -85,7 +84,7 @@ def _with_new_replicas_in_step(before: ClusterSnapshot, after: ClusterSnapshot) 
     """Count on the DRBD resources that the change itself brings: they have no score until they are started."""
     known = {replica.disk for replica in before.replicas}
     replicas = tuple(
-        replica.replace(score=UP_TO_DATE_SCORE) if replica.disk not in known and replica.score is None else replica
+        replica.replace(score=replica.scale.best) if replica.disk not in known and replica.score is None else replica
         for replica in after.replicas
     )
     return after.replace(replicas=replicas)

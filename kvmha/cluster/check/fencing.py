@@ -14,7 +14,7 @@ from kvmha.cluster.facts.records import FenceDevice
 from kvmha.policy import fencing_levels
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_exact_seconds, format_list
-from kvmha.policy.power_agents import BMC_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.policy.power_agents import CHASSIS_AGENTS, CONTROLLER_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import is_fencing_concurrent, version_of
 
@@ -199,7 +199,8 @@ def _check_fencing_outlet(facts: Facts) -> Iterator[RuleResult]:
     if version >= NAMES_PLUG:
         for device in facts.fence_devices:
             outlet = device.params.get("port", "")
-            if outlet and device.agent not in BMC_AGENTS and not {"plug", "pcmk_host_argument"} & device.params.keys():
+            has_plugs = device.agent not in CONTROLLER_AGENTS or device.agent in CHASSIS_AGENTS
+            if outlet and has_plugs and not {"plug", "pcmk_host_argument"} & device.params.keys():
                 yield Problem(
                     subject=device.id,
                     message="Pacemaker passes plug=NODE beside this port, and the agent may switch another outlet",

@@ -11,7 +11,7 @@ from kvmha.policy import fencing_levels
 from kvmha.policy.cluster_snapshot import NodeFenceDevice
 from kvmha.policy.fencing_levels import Level
 from kvmha.policy.network_links import normalize_address
-from kvmha.policy.power_agents import BMC_AGENTS
+from kvmha.policy.power_agents import CONTROLLER_AGENTS
 from kvmha.record import Record
 from kvmha.tools.fencing import fence_agent
 
@@ -72,7 +72,7 @@ def list_outlets(device: FenceDevice, node: str) -> tuple[Outlet, ...]:
         return ()
     configured = next((device.params[name] for name in fence_agent.PLUG_OPTIONS if device.params.get(name)), "")
     plugs = configured or fence_agent.parse_host_map(device.params).get(node, "")
-    plugs = plugs or ("" if device.agent in BMC_AGENTS else node)
+    plugs = plugs or ("" if device.agent in CONTROLLER_AGENTS else node)
     values = (device.params.get(name, "") for name in UNIT_OPTIONS)
     unit = tuple("" if value in USUAL_PORTS else value for value in values)
     address = normalize_address(device.address).lower()

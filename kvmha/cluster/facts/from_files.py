@@ -21,6 +21,7 @@ from kvmha.policy import cut_networks, firmware_copies, start_files, timing
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.power_agents import SBD_AGENTS
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.corosync.corosync_conf import Section
 from kvmha.tools.drbd import drbd_conf
@@ -291,7 +292,7 @@ def drbd_facts(nodes: tuple[NodeFacts, ...]) -> tuple[DrbdResource, ...] | None:
 
 def _uses_sbd(facts: Facts) -> bool:
     """Tell whether sbd is used: Pacemaker has seen it run, or there is a device or a timeout for it."""
-    devices = any(device.agent in ("fence_sbd", "external/sbd") for device in facts.fence_devices)
+    devices = any(device.agent in SBD_AGENTS for device in facts.fence_devices)
     watched = facts.is_on("have-watchdog", default=False) or facts.watchdog_wait_s != 0.0
     runs = any(unit.is_active for node in facts.nodes for unit in node.units or () if unit.name == "sbd.service")
     return devices or watched or runs

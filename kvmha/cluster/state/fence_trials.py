@@ -15,7 +15,7 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
 from kvmha.policy import fencing_levels, fencing_proof, level_proofs, level_tests
-from kvmha.policy.fencing_levels import Level
+from kvmha.policy.fencing_levels import WATCHDOG_AGENT, Level
 from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
 from kvmha.policy.level_proofs import LevelProof
 from kvmha.policy.level_tests import LevelTest
@@ -29,9 +29,6 @@ from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 if TYPE_CHECKING:
     from kvmha.policy.fencing_proof import TrialState
-
-INTERNAL_AGENTS = ("fence_watchdog",)
-"""Agents that only the fencer itself can carry out: there is nobody to ask."""
 
 SWITCH_LIMIT = 60.0
 """Seconds to switch one device, unless the cluster allows it more."""
@@ -61,7 +58,7 @@ def fence_paths(facts: Facts) -> tuple[FencePath, ...]:
                 paths += [
                     FencePath(device=device.id, target=target, node=node, options=digests[device.id]) for node in users
                 ]
-    return tuple(dict.fromkeys(path for path in paths if _agent_of(facts, path.device) not in INTERNAL_AGENTS))
+    return tuple(dict.fromkeys(path for path in paths if _agent_of(facts, path.device) != WATCHDOG_AGENT))
 
 
 def nodes_powered_on_later(facts: Facts) -> frozenset[str]:

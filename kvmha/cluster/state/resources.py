@@ -14,7 +14,7 @@ from kvmha.cluster.state.dependencies import Dependencies, max_instances
 from kvmha.policy import cluster_snapshot
 from kvmha.policy.cluster_snapshot import ResourceKind, ShownRole, parse_score
 from kvmha.policy.guest_claims import SAME_ON_NODE
-from kvmha.policy.promotion import FAILED_IN_USE
+from kvmha.policy.promotion import FAILED_IN_USE, PromotionScores, parse_scores
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Resource, deferred_moves, is_true, kept_stopped, node_status
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
@@ -219,11 +219,19 @@ def replica_scores(cib: Cib, attributes: Mapping[str, Mapping[str, str]]) -> tup
         if full.agent not in DRBD_AGENTS or not disk:
             continue
         names = [form.format(disk=disk, resource=resource.id) for form in SCORE_ATTRIBUTES]
+        scale = read_score_scale(full.params)
         for node, values in sorted(attributes.items()):
             text = next((values[name] for name in names if name in values), None)
             score = None if text is None or text == FAILED_IN_USE else parse_score(text)
-            replicas.append(cluster_snapshot.ReplicaScore(disk=disk, resource=resource.id, node=node, score=score))
+            replicas.append(
+                cluster_snapshot.ReplicaScore(disk=disk, resource=resource.id, node=node, score=score, scale=scale)
+            )
     return tuple(replicas)
+
+
+def read_score_scale(params: Mapping[str, str]) -> PromotionScores:
+    """Return the four scores that a replica with these parameters can have."""
+    return parse_scores(params.get("adjust_master_score", "")) or PromotionScores()
 
 
 def _timeout(facts: Facts, resource: Resource, operation: str) -> float:

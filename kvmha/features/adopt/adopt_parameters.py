@@ -14,6 +14,7 @@ from collections.abc import Callable, Mapping
 from kvmha.features.adopt.differences import SHELL_TRUE, name_differences
 from kvmha.ocf.spec import Param
 from kvmha.policy.booleans import is_true
+from kvmha.policy.promotion import parse_scores
 from kvmha.record import Record
 from kvmha.resources.floating_ip.params import PARAMS as ADDRESS_PARAMS
 from kvmha.resources.virtual_domain.params import PARAMS as GUEST_PARAMS
@@ -244,24 +245,13 @@ def _replica_to_kvmha(translator: _Translator) -> None:
         translator.put(
             "wfc_timeout", str(LONGEST_WAIT_S), f"the highest value that the agent accepts, instead of {wait}"
         )
-    if "adjust_master_score" in translator.params and parse_scores(translator.params) is None:
+    if "adjust_master_score" in translator.params and parse_scores(translator.params["adjust_master_score"]) is None:
         translator.drop("adjust_master_score", "not four rising numbers; the shell agent uses its own as well")
     for name, why in DROPPED_REPLICA_PARAMETERS.items():
         translator.drop(name, why)
 
 
 LONGEST_WAIT_S = 600
-
-BEST_SCORE = 10_000
-
-
-def parse_scores(params: Mapping[str, str]) -> tuple[int, ...] | None:
-    """Return a replica's four promotion scores, the last for one in sync with its peers; None if they are not valid."""
-    numbers = params.get("adjust_master_score", f"0 10 1000 {BEST_SCORE}").split()
-    if len(numbers) != 4 or not all(number.isascii() and number.isdigit() for number in numbers):
-        return None
-    scores = tuple(int(number) for number in numbers)
-    return scores if list(scores) == sorted(scores) else None
 
 
 DROPPED_REPLICA_PARAMETERS = {

@@ -17,7 +17,8 @@ from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.cluster.state import guest_processes
 from kvmha.cluster.state.guest_processes import ResourceState, Run
-from kvmha.features.adopt import adopt_parameters, adopt_plan
+from kvmha.cluster.state.resources import read_score_scale
+from kvmha.features.adopt import adopt_plan
 from kvmha.features.adopt.adopt_plan import AdoptPlan
 from kvmha.features.adopt.start_places import StartPlaces
 from kvmha.host import CommandError, Host
@@ -160,7 +161,7 @@ class Adoption:
         ]
         attributes = node_status.transient_attributes(cib.query_document(self._host).root) if replicas else {}
         for swap in replicas:
-            best = (adopt_parameters.parse_scores(swap.new_params) or (adopt_parameters.BEST_SCORE,))[-1]
+            best = read_score_scale(swap.new_params).best
             nodes = sorted({node for node, _role in self._states[swap.resource].nodes})
             why = guest_processes.why_not_in_sync(swap.resource, best, nodes, attributes)
             if why:

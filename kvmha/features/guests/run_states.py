@@ -28,7 +28,7 @@ def gather_run_states(
     after = guest_order.read_after(live.records)
     lost = {node.name for node in status.nodes if not node.is_online}
     states: dict[str, tuple[RunState, str]] = {}
-    for seen in (each for each in status.resources if each.agent.replace("::", ":") in GUEST_AGENTS):
+    for seen in (each for each in status.resources if each.agent in GUEST_AGENTS):
         guest = run_state.ClusterGuest(
             name=seen.name,
             nodes=seen.nodes,

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import functools
 import os
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator
 
-from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, decision_journal
+from kvmha import DRBD_MAJOR, decision_journal
 from kvmha.actions.pools import replica_doubts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.state.missing_needs import SshView, find_missing, list_needs
+from kvmha.cluster.state.resources import replica_scores
 from kvmha.errors import UserError
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.policy import disk_copy_plan, disk_places
-from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.policy.cluster_snapshot import ReplicaScore
 from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskCopyPlan, DiskFile
-from kvmha.policy.failover import UP_TO_DATE_SCORE
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.migration_preflight import DrbdDisk
 from kvmha.remedy import about
@@ -188,18 +188,10 @@ def disks_on_local_file_systems(context: MigrationContext, xml: str) -> dict[str
 # ------------------------------------------------------------------------ DRBD
 
 
-def promotion_scores(attributes: Mapping[str, str]) -> dict[str, int]:
-    """Return the promotion score of each DRBD resource that a node has one of; 0 if it is not a number."""
-    return {
-        name[len(PROMOTION_SCORE_PREFIX) :]: parse_score(text) or 0
-        for name, text in attributes.items()
-        if name.startswith(PROMOTION_SCORE_PREFIX)
-    }
-
-
-def up_to_date_resources(attributes: Mapping[str, str]) -> set[str]:
-    """Return the DRBD resources of which a node has an up-to-date replica, by its promotion scores."""
-    return {disk for disk, score in promotion_scores(attributes).items() if score >= UP_TO_DATE_SCORE}
+def list_up_to_date(context: MigrationContext) -> list[ReplicaScore]:
+    """Return the replicas that are up to date on the nodes that are online, by their promotion scores."""
+    attributes = {node.name: node.attributes for node in context.status.nodes if node.is_online}
+    return [replica for replica in replica_scores(context.cib, attributes) if replica.is_up_to_date]
 
 
 def gather_drbd_disks(
@@ -208,14 +200,12 @@ def gather_drbd_disks(
     """Return the disks of a guest on DRBD; ``devices`` are the paths of its block devices."""
     if context.here in (source, target):
         return _query_drbd(context, devices, target)
-    node = context.status.node(target)
-    scores = promotion_scores(node.attributes) if node is not None else {}
+    there = {replica.disk: replica for replica in list_up_to_date(context) if replica.node == target}
     return tuple(
         DrbdDisk(
             name=disk,
-            # A side that is up to date and has no peer has that score and no more (policy/promotion: Scores.alone).
-            is_connected=scores.get(disk) != UP_TO_DATE_SCORE,
-            disk_there="UpToDate" if scores.get(disk, 0) >= UP_TO_DATE_SCORE else "not known to be UpToDate",
+            is_connected=disk not in there or not there[disk].is_alone,
+            disk_there="UpToDate" if disk in there else "not known to be UpToDate",
         )
         for disk in sorted(set(_drbd_resources(context, guest)))
     )

@@ -297,13 +297,11 @@ def data_loss_errors(context: MigrationContext, node: str) -> list[str]:
                 is_safe = replica.is_up_to_date or any(peer.is_up_to_date for peer in elsewhere)
             if not is_safe and not _has_no_data(replica):
                 errors.append(f"DRBD resource {replica.resource} would be left without an UpToDate replica")
-    current = {
-        state.name: disks.up_to_date_resources(state.attributes) for state in context.status.nodes if state.is_online
-    }
-    elsewhere_current = {disk for name, disks in current.items() if name != node for disk in disks}
+    current = disks.list_up_to_date(context)
+    only_here = {each.disk for each in current} - {each.disk for each in current if each.node != node}
     errors += [
         f"DRBD resource {disk} would be left without an UpToDate replica, according to its promotion scores"
-        for disk in sorted(current.get(node, set()) - elsewhere_current - local_resources)
+        for disk in sorted(only_here - local_resources)
     ]
     return errors
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, Node, Resource
-from kvmha.policy.failover import UP_TO_DATE_SCORE
+from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, Node, ReplicaScore, Resource
 from kvmha.policy.formats import format_list, format_mib
 from kvmha.policy.placement import node_attributes
 from kvmha.policy.placement.host_fit import CPUS, MEMORY, Bins
@@ -162,15 +161,15 @@ def _disk_states(snapshot: ClusterSnapshot) -> dict[str, dict[str, str]]:
     """Return by DRBD resource and node the state of the disk, as far as promotion scores tell it."""
     states: dict[str, dict[str, str]] = {}
     for replica in snapshot.replicas:
-        states.setdefault(replica.disk, {})[replica.node] = _disk_state(replica.score)
+        states.setdefault(replica.disk, {})[replica.node] = _disk_state(replica)
     return states
 
 
-def _disk_state(score: int | None) -> str:
+def _disk_state(replica: ReplicaScore) -> str:
     """Return the state that a promotion score stands for; a side without a disk of its own needs its peer."""
-    if score is None or score <= 0:
+    if replica.score is None or replica.score <= 0:
         return "without a promotion score"
-    return UP_TO_DATE if score >= UP_TO_DATE_SCORE else f"not known to be up to date (score {score})"
+    return UP_TO_DATE if replica.is_up_to_date else f"not known to be up to date (score {replica.score})"
 
 
 def _guest_colocations(snapshot: ClusterSnapshot) -> dict[str, tuple[tuple[str, ...], tuple[str, ...]]]:

@@ -9,7 +9,6 @@ from kvmha import FAILED_DISK_PREFIX
 from kvmha.policy import (
     backup_plan,
     backup_upkeep,
-    failover,
     placement,
 )
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
@@ -41,8 +40,7 @@ def judge_disks(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
             if _is_replica_of(snapshot, resource.name, disk)
             for node in resource.nodes
         }
-        scores = snapshot.replica_scores(disk)
-        well = [node for node, score in scores.items() if (score or 0) >= failover.UP_TO_DATE_SCORE and node in holders]
+        well = [node for node in snapshot.up_to_date_nodes(disk) if node in holders]
         if len(well) < 2:
             where = f"on {well[0]} alone" if well else "nowhere"
             lacking.append((BAD if not well else REDUCED, f"{disk} is up to date {where}"))

@@ -68,7 +68,7 @@ def as_watched(snapshot: ClusterSnapshot, answers: run_state.LibvirtAnswers) -> 
 
     def unblock(guest: Resource) -> Resource:
         copies = answers.copies.get(guest.name, {})
-        is_own = guest.agent.replace("::", ":").startswith("ocf:kvmha:")
+        is_own = guest.agent.startswith("ocf:kvmha:")
         is_watched = is_own and guest.is_blocked and guest.has_failed_migration and guest.name not in failed_stops
         runs_once = [copy.state for copy in copies.values()] == ["running"] and {*guest.nodes} <= {*answers.answered}
         if not is_watched or not runs_once:

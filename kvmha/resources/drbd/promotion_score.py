@@ -39,7 +39,7 @@ def compute_score(agent: Agent, resource: str, state: ReplicaState) -> Promotion
     """Return the promotion score of the replica in its current state."""
     replica = state.replica
     knowledge = state.known
-    scores = parse_scores(str(agent.values.get("adjust_master_score", "")))
+    scores = promotion.parse_scores(str(agent.values.get("adjust_master_score", ""))) or PromotionScores()
     score = promotion.score_replica(
         replica,
         knowledge,
@@ -53,23 +53,6 @@ def compute_score(agent: Agent, resource: str, state: ReplicaState) -> Promotion
 
     nodes = cluster_nodes.gather_recent_nodes(agent, replica)
     return promotion.keep_score(score, replica, knowledge, scores, nodes, now=agent.host.wall_clock())
-
-
-def parse_scores(text: str) -> PromotionScores:
-    """Return the four scores of adjust_master_score; the defaults if the text is wrong."""
-    figures = parse_figures(text)
-    if figures is None:
-        return PromotionScores()
-    return PromotionScores(consistent=figures[0], remote=figures[1], alone=figures[2], best=figures[3])
-
-
-def parse_figures(text: str) -> list[int] | None:
-    """Return four whole numbers, none smaller than the one before, or None if the text is anything else."""
-    numbers = text.split()
-    if len(numbers) != 4 or not all(number.isascii() and number.isdigit() for number in numbers):
-        return None
-    figures = [int(number) for number in numbers]
-    return figures if figures == sorted(figures) else None
 
 
 def update_score(agent: Agent, resource: str, state: ReplicaState, *, is_forced: bool = False) -> None:

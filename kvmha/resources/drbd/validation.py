@@ -6,7 +6,8 @@ from kvmha.host import CommandMissing
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.peer_data import find_node_view
-from kvmha.resources.drbd import cluster_nodes, promotion_score, replica_state
+from kvmha.policy.promotion import parse_scores
+from kvmha.resources.drbd import cluster_nodes, replica_state
 from kvmha.tools import drbd
 from kvmha.tools.drbd import configuration
 
@@ -27,7 +28,7 @@ def parameter_errors(agent: Agent) -> list[str]:
         errors.append(f'drbd_resource="{resource}" is not the name of a DRBD resource')
     if not agent.param("drbdconf").startswith("/"):
         errors.append(f'drbdconf="{agent.param("drbdconf")}" is not an absolute path')
-    if promotion_score.parse_figures(scores) is None:
+    if parse_scores(scores) is None:
         errors.append(f'adjust_master_score="{scores}" is not four whole numbers, none smaller than the one before')
     errors += [
         f'node_map="{pair}" is not DRBDNAME:CLUSTERNAME'

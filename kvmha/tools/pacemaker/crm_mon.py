@@ -335,7 +335,8 @@ def _resource(resource: Element, online: set[str], history: dict[tuple[str, str]
         pending = max(actions, key=lambda action: (action in PENDING_ROLES, action), default="")
     return ResourceStatus(
         name=resource.get("id", ""),
-        agent=resource.get("resource_agent", ""),
+        # Pacemaker 2.0, and builds for its users, print ocf::kvmha:DRBD.
+        agent=resource.get("resource_agent", "").replace("::", ":"),
         nodes=tuple(sorted(nodes)) if _is_true(resource, "active") else (),
         role=role,
         is_failed=_is_true(resource, "failed"),

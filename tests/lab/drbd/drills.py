@@ -9,7 +9,7 @@ import pytest
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import CLUSTER
 from kvmha.features.drill import catalogue, faults
-from kvmha.policy.failover import UP_TO_DATE_SCORE
+from kvmha.policy.promotion import PromotionScores
 from tests.lab.root_logins import root_logins
 from tests.places import FAULT_STATES
 
@@ -52,7 +52,7 @@ def open_gates(pair):
     """End what an earlier test may have left in a pair that is well, and what would refuse a drill."""
     if pair.list_failed():
         pair.run(pair.nodes[0], "crm_resource", "--cleanup")
-    pair.wait("both replicas have their scores", lambda: min(map(pair.score, pair.nodes)) >= UP_TO_DATE_SCORE)
+    pair.wait("both replicas have their scores", lambda: min(map(pair.score, pair.nodes)) >= PromotionScores.alone)
     pair.settled()
 
 

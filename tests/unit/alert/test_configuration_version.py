@@ -16,7 +16,7 @@ from tests.fakes import FakeHost
     ("agent", "online", "attribute", "wins"),
     [
         ("ocf:kvmha:DRBD", 1, "site", False),
-        ("ocf::kvmha:DRBD", 1, "master-database", False),
+        ("ocf:kvmha:DRBD", 1, "master-database", False),
         ("ocf:kvmha:DRBD", 1, "drbd-promotion-score-r0", True),
         ("ocf:kvmha:DRBD", 1, "master-device", True),
         ("ocf:kvmha:DRBD", 2, "site", True),

@@ -6,13 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha import decision_journal
+from kvmha import PROMOTION_SCORE_PREFIX, decision_journal
 from kvmha.cli import drain as cli
 from kvmha.cli.main import main
 from kvmha.errors import UNCHANGED
-from kvmha.features.migration import disks, drain
+from kvmha.features.migration import drain
 from kvmha.policy import drain_plan
 from kvmha.tools import drbd
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.crm_mon import NodeStatus
 from tests.fakes import FakeHost
 
@@ -58,7 +59,13 @@ def asked(mocker):
     return ask
 
 
-SCORE = f"{disks.PROMOTION_SCORE_PREFIX}r1"
+SCORE = f"{PROMOTION_SCORE_PREFIX}r1"
+
+WITH_REPLICA = (
+    '<cib><configuration><resources><primitive id="d" class="ocf" provider="kvmha" type="DRBD">'
+    '<instance_attributes id="p"><nvpair id="r" name="drbd_resource" value="r1"/></instance_attributes>'
+    "</primitive></resources></configuration></cib>"
+)
 
 
 def seen_from_elsewhere(**scores: str):
@@ -70,7 +77,7 @@ def seen_from_elsewhere(**scores: str):
         )
         for name, score in scores.items()
     )  # fmt: skip
-    return SimpleNamespace(host=FakeHost(), here="n9", status=SimpleNamespace(nodes=nodes))
+    return SimpleNamespace(host=FakeHost(), here="n9", cib=cib.parse(WITH_REPLICA), status=SimpleNamespace(nodes=nodes))
 
 
 @pytest.mark.parametrize(

@@ -279,6 +279,7 @@ SCORES = (
         ("10000", "r1: connected, and UpToDate on n2"),
         ("1000", "r1: not connected to n2"),
         ("10", "r1: not known to be UpToDate on n2"),
+        ("INFINITY", "r1: not known to be UpToDate on n2"),
     ],
 )
 def test_from_a_node_that_is_neither_source_nor_target_promotion_scores_tell_of_the_disk(

@@ -5,6 +5,7 @@ Each has one rule: Pacemaker 3.0 takes no more in an rsc_location.
 
 from __future__ import annotations
 
+from kvmha import dates
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.cib.editor import add_operation, find_element, find_or_add_section, set_value, unused_id
@@ -204,9 +205,7 @@ def add_node_expression(rule: Element, operation: str, node: str = "") -> None:
 
 def add_end_date(rule: Element, until: int) -> None:
     """Have a rule hold until a moment."""
-    import datetime
-
-    end = datetime.datetime.fromtimestamp(until, datetime.timezone.utc).strftime("%Y-%m-%d %H:%M:%SZ")
+    end = dates.format_utc(until, f"{dates.SECOND}Z")
     attributes = {"id": f"{editor.find_parent(rule).get('id')}-end", "operation": "lt", "end": end}
     rule.append(rule.makeelement("date_expression", attributes))
 

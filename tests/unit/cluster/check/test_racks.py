@@ -16,7 +16,7 @@ from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.fence_times import options_digest
 from kvmha.cluster.state.cluster import build_snapshot
 from kvmha.features.power import missing_nodes
-from kvmha.policy import failover, fencing_proof, level_tests, survivor
+from kvmha.policy import failover, fencing_proof, level_tests, power_agents, survivor
 from kvmha.policy.cluster_snapshot import GUEST, Resource
 from kvmha.policy.failover import FailureEvent
 from kvmha.tools.pacemaker import cib
@@ -143,6 +143,13 @@ def test_a_port_that_is_written_on_one_node_only_hides_no_shared_controller():
     rack = pair("redfish > a").set("redfish-n2", "ip", "192.0.2.11").set("redfish-n2", "ipport", "443")
     assert "fencing-same-device" in rack.find()
     assert "fencing-same-device" not in rack.set("redfish-n2", "ipport", "8443").find()
+
+
+@pytest.mark.parametrize("agent", power_agents.CONTROLLER_AGENTS)
+def test_two_nodes_share_no_controller_of_any_kind_unless_each_has_a_plug(agent):
+    rack = pair("redfish").edit('type="fence_redfish"', f'type="{agent}"').set("redfish-n2", "ip", "192.0.2.11")
+    assert "fencing-same-device" in rack.find()
+    assert "fencing-same-device" not in rack.set("redfish-n1", "plug", "1").set("redfish-n2", "plug", "2").find()
 
 
 def test_one_device_whose_map_gives_two_nodes_one_outlet():
