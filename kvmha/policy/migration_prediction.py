@@ -12,7 +12,6 @@ import math
 from kvmha.policy.formats import format_count
 from kvmha.policy.median import median
 from kvmha.policy.migration_convergence import post_copy_s
-from kvmha.policy.timing.operations import MAX_ROUNDS, copy_rounds
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -53,6 +52,13 @@ MOVED: Final = "moved"
 STAYED: Final = "stayed"
 LOST: Final = "lost"
 RESULTS: tuple[MigrationResult, ...] = (MOVED, STAYED, LOST)
+
+DEFAULT_BANDWIDTH_MIB_S = 110.0
+"""What one gigabit per second carries."""
+
+MAX_ROUNDS = 60
+"""Rounds after which a guest that is not there yet will not be."""
+
 
 
 class PastMigration(Record):
@@ -284,3 +290,26 @@ def last_path_speed(past: tuple[PastMigration, ...], source: str, target: str, o
     ]
     recent = sorted(between[-5:])
     return recent[len(recent) // 2] if recent else otherwise
+
+
+def copy_rounds(
+    memory: float, speed: float, dirty: float, downtime_ms: int, throttle: float = 0.0
+) -> tuple[int, float, float]:
+    """Return the rounds of copying ahead, their seconds, and the MiB left for the pause, whether they fit or not.
+
+    Each round copies what was written during the one before: with r = written / sent per second, n rounds take
+    memory / speed * (1 - r^n) / (1 - r). ``throttle`` is the share of its time that the guest loses.
+    """
+    left = memory
+    seconds = 0.0
+    ratio = dirty * (1 - throttle) / speed
+    for number in range(1, MAX_ROUNDS + 1):
+        took = left / speed
+        seconds += took
+        written = min(ratio * left, memory)
+        if written <= speed * downtime_ms / 1000:
+            return number, seconds + written / speed, written
+        if written >= left * 0.98:
+            return number, seconds, written
+        left = written
+    return MAX_ROUNDS, seconds, left

@@ -75,6 +75,7 @@ JUMP_S = 1.0
 """A smaller jump of the clock is not noticed."""
 
 
+
 class NodeView(Record):
     """What the cluster says of a node."""
 
@@ -403,3 +404,22 @@ def find_node_view(name: str, nodes: tuple[NodeView, ...] | None) -> NodeView | 
             return node
     short = [node for node in nodes or () if node.name.partition(".")[0] == name.partition(".")[0]]
     return short[0] if len(short) == 1 else None
+
+
+def why_not_resync(known: PeerDataAccount, name: str, *, is_target: bool) -> str | None:
+    """Return why DRBD must not make this replica and that peer's the same unasked, or None.
+
+    DRBD compares generations, and takes one side for the newer one where the other began none when it went on alone.
+    Between more than two replicas the account of one says nothing: the peer may have fetched newer data from a third.
+    """
+    peer = known.of(name)
+    others = [other for other in known.peers if other.standing != CLIENT]
+    if peer is None or len(others) != 1:
+        return None
+    if is_target:
+        was_promoted = known.role == PRIMARY or known.since >= peer.lost > 0
+        went_on = peer.standing == BEHIND or (peer.standing == PARTED and was_promoted)
+        return f"this node has written since it lost {name}" if went_on else None
+    if peer.standing in (AHEAD, PARTED) and peer.role == PRIMARY:
+        return f"{name} was promoted when it was lost, and this node has been written since"
+    return None

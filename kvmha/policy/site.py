@@ -4,6 +4,9 @@ Times are seconds since the epoch. A backup is known by its guest and its time: 
 """
 
 from __future__ import annotations
+from kvmha.remedy import advise
+from kvmha.policy.site_switch import SERVED
+from kvmha.policy.site_switch import Taken
 
 import math
 
@@ -29,6 +32,7 @@ REPLICA: Final = "replica"
 TAKING: Final = "taking"
 TAKEN: Final = "taken"
 RETURNING: Final = "returning"
+
 
 
 class SiteSettings(Record):
@@ -216,3 +220,27 @@ def format_loss(seconds: float) -> str:
         return f"{minutes} min"
     hours = math.ceil(minutes / 60)
     return f"{hours} hours" if hours < 72 else f"{math.ceil(hours / 24)} days"
+
+
+def name_taken(replica: Replica) -> Taken:
+    """Return how the standby names a guest to its home."""
+    return Taken(
+        guest=replica.guest,
+        uuid=replica.uuid,
+        turn=replica.turn,
+        at=replica.at,
+        is_after_loss=replica.is_after_loss,
+        since=replica.switched_at,
+    )
+
+
+def is_done(replica: Replica) -> bool:
+    """Tell whether a switch of a guest is complete."""
+    return replica.state == TAKEN and replica.stage == SERVED
+
+
+def format_continuation(replica: Replica) -> str:
+    """Return the command that continues a switch, or a way back."""
+    if replica.state == RETURNING:
+        return advise(f"kvmha site back {replica.guest}")
+    return advise(f"kvmha site switch {replica.guest} {'--lost' if replica.is_after_loss else ''}")

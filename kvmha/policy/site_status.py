@@ -4,6 +4,7 @@ Invariant: a replica of which nothing tells that it may be old is overdue like a
 """
 
 from __future__ import annotations
+from kvmha.policy import site
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
@@ -140,7 +141,7 @@ def judge_standby(
     wanted = [name for name in settings.guests if name not in state.moved]
     records = {**{name: site.Replica(guest=name, uuid="") for name in wanted}, **state.replicas}
     replicas = tuple(_judge_replica(records[name], pull, now, rehearse_s, load) for name in sorted(records))
-    gone = {name for name, each in records.items() if site_switch.is_done(each) and name not in (guests or ())}
+    gone = {name for name, each in records.items() if site.is_done(each) and name not in (guests or ())}
     replicas = tuple(_judge_gone(each) if guests is not None and each.guest in gone else each for each in replicas)
     problems = (
         [] if replicas or state.moved else [with_remedy("no site replica yet", "run " + advise("kvmha site pull"))]
@@ -275,7 +276,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         return status.replace(
             said="at both sites", level=BAD, problems=(site_switch.format_twice(guest, site_switch.THIS_SITE),)
         )
-    if site_switch.is_done(replica):
+    if site.is_done(replica):
         how = " after the loss of its home site" if replica.is_after_loss else ""
         when = (f"switched {format_age(now - replica.switched_at)}{how}",) if replica.switched_at else ()
         status = status.replace(said="runs here", remarks=when)
@@ -332,7 +333,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
 
 def _describe_unfinished(replica: Replica) -> str:
     problem = "its switch is not finished"
-    remedy = site_switch.format_continuation(replica) + " continues"
+    remedy = site.format_continuation(replica) + " continues"
     if not replica.switch_failure:
         return with_remedy(problem, remedy)
     return with_remedy(f"{problem}: {replica.switch_failure}", with_condition("when that is solved:", remedy))

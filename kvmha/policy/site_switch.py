@@ -117,16 +117,6 @@ def choose_turn(now: float, *earlier: int) -> int:
     return max(int(now), *(turn + 1 for turn in earlier))
 
 
-def name_taken(replica: Replica) -> Taken:
-    """Return how the standby names a guest to its home."""
-    return Taken(
-        guest=replica.guest,
-        uuid=replica.uuid,
-        turn=replica.turn,
-        at=replica.at,
-        is_after_loss=replica.is_after_loss,
-        since=replica.switched_at,
-    )
 
 
 def find_departure(absence: Absence) -> float:
@@ -184,16 +174,8 @@ def end_absence(absence: Absence, turn: int, at: float, *, is_held: bool) -> Abs
     return Absence(turn=turn, aside=absence.aside if absence.is_away else "", resumed_at=at)
 
 
-def is_done(replica: Replica) -> bool:
-    """Tell whether a switch of a guest is complete."""
-    return replica.state == TAKEN and replica.stage == SERVED
 
 
-def format_continuation(replica: Replica) -> str:
-    """Return the command that continues a switch, or a way back."""
-    if replica.state == RETURNING:
-        return advise(f"kvmha site back {replica.guest}")
-    return advise(f"kvmha site switch {replica.guest} {'--lost' if replica.is_after_loss else ''}")
 
 
 THIS_SITE = "this site"

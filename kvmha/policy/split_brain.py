@@ -83,23 +83,6 @@ UNRELATED: Final = "unrelated"
 UNSEEN: Final = "unseen"
 
 
-def why_not_resync(known: PeerDataAccount, name: str, *, is_target: bool) -> str | None:
-    """Return why DRBD must not make this replica and that peer's the same unasked, or None.
-
-    DRBD compares generations, and takes one side for the newer one where the other began none when it went on alone.
-    Between more than two replicas the account of one says nothing: the peer may have fetched newer data from a third.
-    """
-    peer = known.of(name)
-    others = [other for other in known.peers if other.standing != peer_data.CLIENT]
-    if peer is None or len(others) != 1:
-        return None
-    if is_target:
-        was_promoted = known.role == PRIMARY or known.since >= peer.lost > 0
-        went_on = peer.standing == peer_data.BEHIND or (peer.standing == peer_data.PARTED and was_promoted)
-        return f"this node has written since it lost {name}" if went_on else None
-    if peer.standing in (peer_data.AHEAD, peer_data.PARTED) and peer.role == PRIMARY:
-        return f"{name} was promoted when it was lost, and this node has been written since"
-    return None
 
 
 def compare_data(mine: SplitReplica, theirs: SplitReplica | None) -> DataRelation:

@@ -30,6 +30,10 @@ PAGE_TABLES = 512
 """What QEMU needs beside the guest's memory: its own code, heap and devices, and page tables, of which eight bytes map
 four KiB, once for the process (an estimate on the low side: a refusal shall not be wrong)."""
 
+NFS_LEASE_S = 90
+"""The default lease of Linux's NFS 4 server."""
+
+
 
 class PeerNode(Record):
     """What is known of another node."""

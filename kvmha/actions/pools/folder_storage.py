@@ -16,7 +16,7 @@ from kvmha.actions.pools.storage import PoolStorage
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, Completed
 from kvmha.policy.pools import MAKING, PoolDisk, PoolUse
-from kvmha.policy.timing.operations import NFS_LEASE_S
+from kvmha.policy.start_checks import NFS_LEASE_S
 from kvmha.remedy import about
 from kvmha.storage import guest_user
 from kvmha.storage.copier import DiskImage

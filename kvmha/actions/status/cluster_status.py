@@ -1,6 +1,7 @@
 """What runs where, and whether the cluster is protected: the values that the terminal and the status page show."""
 
 from __future__ import annotations
+from kvmha.policy import migration_prediction
 
 import contextlib
 import functools
@@ -343,7 +344,7 @@ class _Scheduler:
     def simulate_loss(self, node: str) -> Simulation:
         """Return a simulation for the loss of a node, with a folder of its own."""
         folder = tempfile.mkdtemp(dir=self._folder)
-        bandwidth = self.source.bandwidth or timing.DEFAULT_BANDWIDTH_MIB_S
+        bandwidth = self.source.bandwidth or migration_prediction.DEFAULT_BANDWIDTH_MIB_S
         return Simulation(
             self._host, self.source.text, read=self.source.read, folder=folder, bandwidth=bandwidth, now=self.now
         )

@@ -1,6 +1,7 @@
 """Rules about live migrations: their timeouts, their network, and that they complete."""
 
 from __future__ import annotations
+from kvmha.policy import migration_prediction
 
 import ipaddress
 from collections.abc import Iterator, Mapping
@@ -63,7 +64,7 @@ def _check_migrate_timeout(facts: Facts) -> Iterator[RuleResult]:
 
 def _rests_on_bandwidth(facts: Facts, guest: GuestFacts) -> bool:
     """Tell whether the bandwidth is the default, and the timeout of migrate_to enough on a faster network."""
-    is_default = facts.bandwidth == timing.DEFAULT_BANDWIDTH_MIB_S
+    is_default = facts.bandwidth == migration_prediction.DEFAULT_BANDWIDTH_MIB_S
     return is_default and not find_short_timeout("migrate_to", guest, facts.replace(bandwidth_mib_s=FAST_MIB_S))
 
 

@@ -1,6 +1,7 @@
 """The facts about a cluster's configuration. None means "not known", an empty tuple "there is none"."""
 
 from __future__ import annotations
+from kvmha.policy import migration_prediction
 
 import re
 from collections.abc import Callable, Mapping
@@ -393,7 +394,7 @@ class Facts(Record):
     @property
     def bandwidth(self) -> float:
         """Throughput of the migration network in MiB/s, as described or the default."""
-        return self.bandwidth_mib_s or timing.DEFAULT_BANDWIDTH_MIB_S
+        return self.bandwidth_mib_s or migration_prediction.DEFAULT_BANDWIDTH_MIB_S
 
     def wanted_timeouts(self, guest: GuestFacts) -> timing.GuestTimeouts:
         """Return the timeouts to give a guest."""

@@ -1,6 +1,7 @@
 """One prediction for a cluster, live or saved, and its entry in the journal of decisions."""
 
 from __future__ import annotations
+from kvmha.policy import migration_prediction
 
 from collections.abc import Sequence
 
@@ -19,7 +20,7 @@ def predict(host: Host, files: ClusterFiles, event_words: Sequence[str]) -> Answ
     """Return what the events do to a cluster, and record the prediction. Raises UserError, CommandError."""
     with crm_simulate.temporary_folder() as folder:
         source = cluster_source.load(files, host, folder)
-        bandwidth = source.bandwidth or timing.DEFAULT_BANDWIDTH_MIB_S
+        bandwidth = source.bandwidth or migration_prediction.DEFAULT_BANDWIDTH_MIB_S
         simulation = Simulation(host, source.text, read=source.read, folder=folder, bandwidth=bandwidth)
         answer = simulation.run(event_words)
     _record_decision(host, event_words, simulation, answer)

@@ -1,6 +1,7 @@
 """Turn a request into the order for a drill, with its prediction, and check that its targets can carry it out."""
 
 from __future__ import annotations
+from kvmha.policy import migration_prediction
 
 import json
 from collections.abc import Collection
@@ -195,7 +196,7 @@ def predict(host: Host, source: Source, drill: Drill, order: DrillOrder, folder:
         source.text,
         read=source.read,
         folder=folder,
-        bandwidth=source.bandwidth or timing.DEFAULT_BANDWIDTH_MIB_S,
+        bandwidth=source.bandwidth or migration_prediction.DEFAULT_BANDWIDTH_MIB_S,
     )
     try:
         phase = asking.run(events).phases[0]

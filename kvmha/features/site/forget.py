@@ -4,6 +4,7 @@ Invariant: a guest that stays keeps a record, by which a single machine backs it
 """
 
 from __future__ import annotations
+from kvmha.policy import site
 
 from collections.abc import Callable
 
@@ -85,7 +86,7 @@ def _check_stay(standby: Standby, guest: str, *, is_lost: bool) -> Replica:
             f"{error}\n"
             + advise(f"kvmha site forget {guest} --lost", condition=f"if {link.other} is gone for good, run")
         ) from None
-    if any(site_switch.is_meant(site_switch.name_taken(replica), each.guest, each.uuid) for each in guests):
+    if any(site_switch.is_meant(site.name_taken(replica), each.guest, each.uuid) for each in guests):
         ways = (
             advise(f"kvmha site back {guest}", "returns it")
             + "; to keep it here, first run "

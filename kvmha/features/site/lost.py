@@ -4,6 +4,7 @@ Invariant: a guest is recorded as taken before it is started, so that a home tha
 """
 
 from __future__ import annotations
+from kvmha.policy import site
 
 import contextlib
 import functools
@@ -54,7 +55,7 @@ class LostSwitch:
         replicas = switch.choose_replicas(standby, names)
         self.refuse_alive()
         for replica in replicas:
-            if not names and site_switch.is_done(replica) and not self._points.is_given:
+            if not names and site.is_done(replica) and not self._points.is_given:
                 standby.report(f"{replica.guest}: has been switched already")
             elif not names and replica.state == REPLICA and self._is_left_out(replica):
                 why = "removed" if replica.removed_at else "stopped"

@@ -16,25 +16,7 @@ from kvmha.policy.timing.fence_agents import (
     agent_times,
     msgwait_s,
 )
-from kvmha.policy.timing.operations import (
-    CLEARED_MIB_S,
-    DEFAULT_BANDWIDTH_MIB_S,
-    FREED_MIB_S,
-    MIGRATION_RESERVE_S,
-    MONITOR,
-    NFS_LEASE_S,
-    START_BASE_S,
-    STOP_RESERVE_S,
-    STOP_SLACK_S,
-    DrbdTimeouts,
-    GuestTimeouts,
-    PrecopyEstimate,
-    drbd_timeouts,
-    estimate_precopy,
-    guest_timeouts,
-    least_guest_timeouts,
-    peer_lost_s,
-)
+from kvmha.policy.timing.operations import CLEARED_MIB_S, FREED_MIB_S, MIGRATION_RESERVE_S, MONITOR, START_BASE_S, STOP_RESERVE_S, STOP_SLACK_S, DrbdTimeouts, GuestTimeouts, PrecopyEstimate, drbd_timeouts, estimate_precopy, guest_timeouts, least_guest_timeouts, peer_lost_s
 from kvmha.policy.timing.recovery import (
     TRANSITION_DELAY_MS,
     GuestRecovery,
@@ -52,13 +34,11 @@ from kvmha.policy.timing.totem import HOLD_MS, KnetLink, QuorumDeviceTimes, Tote
 __all__ = [
     "AGENT_NUMBERS",
     "CLEARED_MIB_S",
-    "DEFAULT_BANDWIDTH_MIB_S",
     "FENCE_CALL_S",
     "FREED_MIB_S",
     "HOLD_MS",
     "MIGRATION_RESERVE_S",
     "MONITOR",
-    "NFS_LEASE_S",
     "SBD_WATCHDOG_S",
     "START_BASE_S",
     "STONITH_TIMEOUT_S",

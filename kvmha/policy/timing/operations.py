@@ -5,6 +5,8 @@ Pacemaker kills an agent that is late, and takes the guest for failed. All times
 """
 
 from __future__ import annotations
+from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S
+from kvmha.policy.migration_prediction import copy_rounds
 
 import math
 
@@ -20,8 +22,6 @@ MIGRATE_FROM = 60
 START_BASE_S = 60.0
 """libvirt waits half a minute for a new QEMU, and the agent as long as 20 s for a libvirt that restarts."""
 
-NFS_LEASE_S = 90
-"""The default lease of Linux's NFS 4 server."""
 
 CLEARED_MIB_S = 1024.0
 """Memory that the kernel hands out, cleared, in a second; locked memory and huge pages are cleared before the start is
@@ -42,8 +42,6 @@ MIGRATION_RESERVE_S = 15.0
 MIGRATION_BASE_S = 15.0
 """Preparing the target: connections, storage, the start of its QEMU."""
 
-DEFAULT_BANDWIDTH_MIB_S = 110.0
-"""What one gigabit per second carries."""
 
 ASSUMED_DIRTY_SHARE = 0.5
 """How much of the bandwidth a guest of unknown habits is taken to write to its memory meanwhile."""
@@ -55,8 +53,6 @@ DEFAULT_DOWNTIME_MS = 300
 """QEMU's own downtime-limit (qapi/migration.json)."""
 
 
-MAX_ROUNDS = 60
-"""Rounds after which a guest that is not there yet will not be."""
 
 
 class GuestTimeouts(Record):
@@ -90,27 +86,6 @@ class PrecopyEstimate(Record):
     """How the seconds come about, in numbers."""
 
 
-def copy_rounds(
-    memory: float, speed: float, dirty: float, downtime_ms: int, throttle: float = 0.0
-) -> tuple[int, float, float]:
-    """Return the rounds of copying ahead, their seconds, and the MiB left for the pause, whether they fit or not.
-
-    Each round copies what was written during the one before: with r = written / sent per second, n rounds take
-    memory / speed * (1 - r^n) / (1 - r). ``throttle`` is the share of its time that the guest loses.
-    """
-    left = memory
-    seconds = 0.0
-    ratio = dirty * (1 - throttle) / speed
-    for number in range(1, MAX_ROUNDS + 1):
-        took = left / speed
-        seconds += took
-        written = min(ratio * left, memory)
-        if written <= speed * downtime_ms / 1000:
-            return number, seconds + written / speed, written
-        if written >= left * 0.98:
-            return number, seconds, written
-        left = written
-    return MAX_ROUNDS, seconds, left
 
 
 def estimate_precopy(

@@ -10,6 +10,7 @@ exits with another code than 0 (drbd_sender.c, drbd_start_resync).
 """
 
 from __future__ import annotations
+from kvmha.policy import peer_data
 
 import os
 import sys
@@ -89,7 +90,7 @@ def correct_account(agent: Agent, resource: str) -> None:
 
 def _divergence(host: Host, resource: str, peer: str, configuration: str, *, is_target: bool) -> str:
     """Return why neither this replica nor the peer's may be overwritten automatically, or nothing. Raises OSError."""
-    reason = split_brain.why_not_resync(peer_data_store.read(host, resource), peer, is_target=is_target)
+    reason = peer_data.why_not_resync(peer_data_store.read(host, resource), peer, is_target=is_target)
     if not reason or peer in split_brain_mark.split_peers_of_drbd(host, resource):
         return ""
     if state_file.read(host, replica_state.STATE_FILE, resource).get("quorum") == "yes":

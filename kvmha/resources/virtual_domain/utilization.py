@@ -1,6 +1,7 @@
 """Write a guest's processors and memory to the cluster's utilization attributes, after a start or migration."""
 
 from __future__ import annotations
+from kvmha.tools.pacemaker import crm_utilization
 
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import crm_resource
@@ -40,7 +41,7 @@ def write(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
             if timeout <= 0:
                 agent.report.log(f"{guest.label}: no time left to write its utilization {name}", warning=True)
                 return
-            if crm_resource.set_utilization(agent.host, resource, name, value, timeout):
+            if crm_utilization.set_utilization(agent.host, resource, name, value, timeout):
                 agent.report.log(f"wrote the utilization {name}={value} of {guest.label}")
     except CommandError as error:
         agent.report.log(f"{guest.label}: cannot write its utilization: {error}", warning=True)

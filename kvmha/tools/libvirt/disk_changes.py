@@ -6,7 +6,6 @@ import json
 
 from kvmha.policy.units import MIB
 from kvmha.tools.domain import disk_elements, find_attribute, parse_tree
-from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.connection import LibvirtError
 from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
 
@@ -45,7 +44,7 @@ def forget_device_argv(guest: GuestIdentity, device: str) -> tuple[str, ...]:
     return ("sh", "-c", FORGET_DEVICE, guest.name, device)
 
 
-class DiskChanges(MemoryBitmaps, GuestBackup):
+class DiskChanges(MemoryBitmaps):
     """The disks of a running guest. All methods raise LibvirtError, also if the guest is no longer there."""
 
     def query_running(self, guest: GuestIdentity) -> str:

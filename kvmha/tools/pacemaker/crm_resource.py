@@ -1,4 +1,4 @@
-"""crm_resource: utilization, what is remembered of a resource, and what an agent says of itself."""
+"""crm_resource: what is remembered of a resource, and what an agent says of itself."""
 
 from __future__ import annotations
 
@@ -18,29 +18,10 @@ WAIT_STEP_S = 10.0
 """Seconds after which a wait is looked into."""
 
 
-def read_argv(resource: str, name: str) -> tuple[str, ...]:
-    """Return the command that prints a utilization attribute."""
-    return (PROGRAM, "--quiet", "--resource", resource, "--utilization", "--get-parameter", name)
 
 
-def write_argv(resource: str, name: str, value: int) -> tuple[str, ...]:
-    """Return the command that sets a utilization attribute."""
-    options = ("--set-parameter", name, "--parameter-value", str(value))
-    return (PROGRAM, "--quiet", "--resource", resource, "--utilization", *options)
 
 
-def set_utilization(host: Host, resource: str, name: str, value: int, timeout: float) -> bool:
-    """Set a utilization attribute unless it has that value already; tell whether it was set. Raises CommandError.
-
-    Every write of the configuration has the scheduler plan again, and needs quorum.
-    """
-    # An attribute that is not there is 0 with a sentence instead of a value in Pacemaker 2.1, and 105 in others; what
-    # is not the value is set, and a resource that is not there then fails.
-    current = host.run(*read_argv(resource, name), timeout=timeout, ok=None)
-    if current.rc == 0 and current.out.strip() == str(value):
-        return False
-    host.run(*write_argv(resource, name, value), timeout=timeout)
-    return True
 
 
 def wait_idle(host: Host, *, timeout: float) -> None:

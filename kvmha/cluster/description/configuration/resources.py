@@ -1,6 +1,7 @@
 """Disks, guests and addresses as resources, with their places and operations."""
 
 from __future__ import annotations
+from kvmha.policy import start_checks
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
@@ -213,7 +214,7 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
 
 def allowed_lock_s(guest: Guest) -> int:
     """Return how long a guest's start may wait for the locks of a lost node."""
-    return guest.lock_time if guest.lock_time is not None else 0 if guest.disks else timing.NFS_LEASE_S
+    return guest.lock_time if guest.lock_time is not None else 0 if guest.disks else start_checks.NFS_LEASE_S
 
 
 def _stickiness(guest: Guest, description: ClusterDescription) -> dict[str, str]:

@@ -9,7 +9,7 @@ import pytest
 
 from kvmha.features.migration import prediction
 from kvmha.policy.migration_path import MigrationPath
-from kvmha.policy.timing import DEFAULT_BANDWIDTH_MIB_S
+from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S
 from kvmha.tools.libvirt import LibvirtSilent
 from tests.fakes import FakeHost
 
