@@ -85,6 +85,15 @@ class OcfEnv(Record):
             is_from_pacemaker="OCF_RA_VERSION_MAJOR" in environ,
         )
 
+    def to_environ(self) -> dict[str, str]:
+        """Return the environment for a process that acts for the same resource."""
+        meta = {**self.meta, "on_node": self.node, "timeout": f"{(self.timeout or 0) * 1000:.0f}"}
+        return {
+            "OCF_RESOURCE_INSTANCE": self.instance,
+            **{_PARAM + name: value for name, value in self.params.items()},
+            **{_META + name: value for name, value in meta.items()},
+        }
+
 
 def _parse_number(text: str | None) -> float:
     """Return the number in a text from the cluster manager; 0 for anything else."""

@@ -60,7 +60,6 @@ MAX_ROUNDS = 60
 """Rounds after which a guest that is not there yet will not be."""
 
 
-
 class PastMigration(Record):
     """A migration that is over."""
 

@@ -75,7 +75,6 @@ JUMP_S = 1.0
 """A smaller jump of the clock is not noticed."""
 
 
-
 class NodeView(Record):
     """What the cluster says of a node."""
 

@@ -4,16 +4,15 @@ Times are seconds since the epoch. A backup is known by its guest and its time: 
 """
 
 from __future__ import annotations
-from kvmha.remedy import advise
-from kvmha.policy.site_switch import SERVED
-from kvmha.policy.site_switch import Taken
 
 import math
 
 from kvmha.policy.backup_records import UpkeepRecord
 from kvmha.policy.disk_marks import DiskMark
 from kvmha.policy.formats import format_bytes
+from kvmha.policy.site_switch import SERVED, Taken
 from kvmha.record import Record
+from kvmha.remedy import advise
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -32,7 +31,6 @@ REPLICA: Final = "replica"
 TAKING: Final = "taking"
 TAKEN: Final = "taken"
 RETURNING: Final = "returning"
-
 
 
 class SiteSettings(Record):

@@ -10,8 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from kvmha.policy.backup_records import is_past
-from kvmha.policy.site import REPLICA, TAKING, Pull, Replica, SiteState
-from kvmha.policy.site import is_done
+from kvmha.policy.site import REPLICA, TAKING, Pull, Replica, SiteState, is_done
 from kvmha.policy.stored_backups import Backup
 from kvmha.policy.units import DAY_S
 from kvmha.remedy import advise

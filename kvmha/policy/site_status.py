@@ -4,7 +4,6 @@ Invariant: a replica of which nothing tells that it may be old is overdue like a
 """
 
 from __future__ import annotations
-from kvmha.policy import site
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING

@@ -8,7 +8,6 @@ turn, or a person has said that the home is lost; the home ends a turn only afte
 from __future__ import annotations
 
 from kvmha.policy.disk_marks import DiskMark
-from kvmha.policy.site import RETURNING, TAKEN
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 
@@ -16,8 +15,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from typing import Final, Literal
-
-    from kvmha.policy.site import Replica
 
     SwitchStage = Literal["", "started", "served", "stopping", "released", "undone"]
 
@@ -117,8 +114,6 @@ def choose_turn(now: float, *earlier: int) -> int:
     return max(int(now), *(turn + 1 for turn in earlier))
 
 
-
-
 def find_departure(absence: Absence) -> float:
     """Return since when a guest may have written at the standby: a turn is the time at which it began."""
     return min(absence.since or absence.turn, absence.turn)
@@ -172,10 +167,6 @@ def end_absence(absence: Absence, turn: int, at: float, *, is_held: bool) -> Abs
     if at and not (is_held and turn == absence.turn and is_same_time(absence.at, at)):
         raise TurnError("its disks there do not hold its final backup from the standby site")
     return Absence(turn=turn, aside=absence.aside if absence.is_away else "", resumed_at=at)
-
-
-
-
 
 
 THIS_SITE = "this site"

@@ -6,19 +6,16 @@ promoted side is never given up under what uses it, and a side that was not seen
 
 from __future__ import annotations
 
-from kvmha.policy import peer_data
+from typing import TYPE_CHECKING, Final, Literal
+
 from kvmha.policy.formats import format_duration, format_kib
-from kvmha.policy.replica import CONNECTED, CONSISTENT, DISKLESS, OUTDATED, PRIMARY, STANDALONE, UP_TO_DATE
+from kvmha.policy.replica import CONNECTED, CONSISTENT, DISKLESS, OUTDATED, STANDALONE, UP_TO_DATE
 from kvmha.record import Record
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from typing import Final, Literal
-
-    from kvmha.policy.peer_data import PeerDataAccount
     from kvmha.policy.replica import ConnectionState, DiskState, DrbdRole
 
-    DataRelation = Literal["same", "ahead", "behind", "parted", "unrelated", "unseen"]
+DataRelation = Literal["same", "ahead", "behind", "parted", "unrelated", "unseen"]
 
 
 class SplitReplica(Record):
@@ -81,8 +78,6 @@ BEHIND: Final = "behind"
 PARTED: Final = "parted"
 UNRELATED: Final = "unrelated"
 UNSEEN: Final = "unseen"
-
-
 
 
 def compare_data(mine: SplitReplica, theirs: SplitReplica | None) -> DataRelation:

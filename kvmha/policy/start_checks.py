@@ -34,7 +34,6 @@ NFS_LEASE_S = 90
 """The default lease of Linux's NFS 4 server."""
 
 
-
 class PeerNode(Record):
     """What is known of another node."""
 

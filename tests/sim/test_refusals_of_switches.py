@@ -18,9 +18,8 @@ from kvmha.features.site.last_changes import ReplicaListener
 from kvmha.features.site.link import Link
 from kvmha.host import CommandError
 from kvmha.policy.pools import DELETING
-from kvmha.policy.site import RETURNING, TAKING
+from kvmha.policy.site import RETURNING, TAKING, name_taken
 from kvmha.policy.site_messages import GUESTS, RESUME, WRITE
-from kvmha.policy.site import name_taken
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, own_properties, pool_disks, site_records
 from tests.sim import clusters, invariants, sites

@@ -1,7 +1,6 @@
 """What runs where, and whether the cluster is protected: the values that the terminal and the status page show."""
 
 from __future__ import annotations
-from kvmha.policy import migration_prediction
 
 import contextlib
 import functools
@@ -38,12 +37,12 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import (
     early_warnings,
     libvirt_point,
+    migration_prediction,
     node_losses,
     protection,
     recovery_verdict,
     server_room_losses,
     stopped_resources,
-    timing,
 )
 from kvmha.policy.claims import Claim
 from kvmha.policy.cluster_snapshot import ClusterSnapshot

@@ -1,7 +1,6 @@
 """Rules about live migrations: their timeouts, their network, and that they complete."""
 
 from __future__ import annotations
-from kvmha.policy import migration_prediction
 
 import ipaddress
 from collections.abc import Iterator, Mapping
@@ -12,7 +11,7 @@ from kvmha.cluster.check.remedies import APPLY, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule, required_ring
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
-from kvmha.policy import timing
+from kvmha.policy import migration_prediction, timing
 from kvmha.policy.migration_convergence import SCHEDULES, MigrationLimits
 from kvmha.policy.migration_prediction import NONE, predict_migration
 

@@ -1,7 +1,6 @@
 """The facts about a cluster's configuration. None means "not known", an empty tuple "there is none"."""
 
 from __future__ import annotations
-from kvmha.policy import migration_prediction
 
 import re
 from collections.abc import Callable, Mapping
@@ -9,7 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from kvmha.cluster.facts.ties import Ties
-from kvmha.policy import fencing_levels, timing
+from kvmha.policy import fencing_levels, migration_prediction, timing
 from kvmha.policy.cluster_snapshot import add_scores, parse_score
 from kvmha.policy.cut_networks import CutNetworks
 from kvmha.policy.disk_places import ClusterMounts, DiskRecord

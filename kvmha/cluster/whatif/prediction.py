@@ -1,7 +1,6 @@
 """One prediction for a cluster, live or saved, and its entry in the journal of decisions."""
 
 from __future__ import annotations
-from kvmha.policy import migration_prediction
 
 from collections.abc import Sequence
 
@@ -10,7 +9,7 @@ from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.host import Host
-from kvmha.policy import timing
+from kvmha.policy import migration_prediction
 from kvmha.policy.failover import ERROR
 from kvmha.policy.whatif_answer import STAYS, Answer
 from kvmha.tools.pacemaker import crm_simulate

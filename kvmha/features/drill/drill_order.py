@@ -1,7 +1,6 @@
 """Turn a request into the order for a drill, with its prediction, and check that its targets can carry it out."""
 
 from __future__ import annotations
-from kvmha.policy import migration_prediction
 
 import json
 from collections.abc import Collection
@@ -35,7 +34,7 @@ from kvmha.features.drill.request import DrillRequest
 from kvmha.host import CommandError, Host
 from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-from kvmha.policy import timing
+from kvmha.policy import migration_prediction
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.drill_gates import Gate
 from kvmha.remedy import about

@@ -12,8 +12,7 @@ from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import migration_prediction
 from kvmha.policy.migration_path import MigrationPath
-from kvmha.policy.migration_prediction import MigrationPrediction, PastMigration
-from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S
+from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S, MigrationPrediction, PastMigration
 from kvmha.resources.virtual_domain import migration_history, migration_parameters
 from kvmha.resources.virtual_domain.migration_history import touched_memory_mib
 

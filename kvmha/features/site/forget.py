@@ -4,7 +4,6 @@ Invariant: a guest that stays keeps a record, by which a single machine backs it
 """
 
 from __future__ import annotations
-from kvmha.policy import site
 
 from collections.abc import Callable
 
@@ -14,7 +13,7 @@ from kvmha.features.site import pull, pull_disks, replica_files
 from kvmha.features.site.link import link_to_home, refuse_alive
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy import site_switch
+from kvmha.policy import site, site_switch
 from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.site import REPLICA, TAKEN, Replica, SiteState
 from kvmha.policy.site_messages import GUESTS

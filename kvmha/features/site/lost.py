@@ -4,7 +4,6 @@ Invariant: a guest is recorded as taken before it is started, so that a home tha
 """
 
 from __future__ import annotations
-from kvmha.policy import site
 
 import contextlib
 import functools
@@ -18,7 +17,7 @@ from kvmha.features.site.link import Link, refuse_alive
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.nodes import parallel
-from kvmha.policy import site_switch
+from kvmha.policy import site, site_switch
 from kvmha.policy.site import REPLICA, TAKEN, TAKING, Replica, age_s
 from kvmha.policy.site_messages import Arrival
 from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED

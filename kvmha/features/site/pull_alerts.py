@@ -8,9 +8,8 @@ from kvmha import alert
 from kvmha.features.site.standby import Standby
 from kvmha.nodes.lock import HeldError
 from kvmha.policy import site_pull
-from kvmha.policy.site import REPLICA, TAKING
+from kvmha.policy.site import REPLICA, TAKING, format_continuation
 from kvmha.policy.site_status import NOT_BACKED_UP
-from kvmha.policy.site import format_continuation
 from kvmha.remedy import advise, with_remedy
 
 

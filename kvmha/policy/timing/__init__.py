@@ -16,7 +16,23 @@ from kvmha.policy.timing.fence_agents import (
     agent_times,
     msgwait_s,
 )
-from kvmha.policy.timing.operations import CLEARED_MIB_S, FREED_MIB_S, MIGRATION_RESERVE_S, MONITOR, START_BASE_S, STOP_RESERVE_S, STOP_SLACK_S, DrbdTimeouts, GuestTimeouts, PrecopyEstimate, drbd_timeouts, estimate_precopy, guest_timeouts, least_guest_timeouts, peer_lost_s
+from kvmha.policy.timing.operations import (
+    CLEARED_MIB_S,
+    FREED_MIB_S,
+    MIGRATION_RESERVE_S,
+    MONITOR,
+    START_BASE_S,
+    STOP_RESERVE_S,
+    STOP_SLACK_S,
+    DrbdTimeouts,
+    GuestTimeouts,
+    PrecopyEstimate,
+    drbd_timeouts,
+    estimate_precopy,
+    guest_timeouts,
+    least_guest_timeouts,
+    peer_lost_s,
+)
 from kvmha.policy.timing.recovery import (
     TRANSITION_DELAY_MS,
     GuestRecovery,

@@ -6,11 +6,9 @@ stonithd and *Pacemaker Explained* for pcmk_*; sbd(8) for the disk and the watch
 
 from __future__ import annotations
 
-from kvmha.record import Record
+from collections.abc import Mapping
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+from kvmha.record import Record
 
 STONITH_TIMEOUT_S = 60.0
 """Pacemaker's default of stonith-timeout."""

@@ -5,11 +5,10 @@ Pacemaker kills an agent that is late, and takes the guest for failed. All times
 """
 
 from __future__ import annotations
-from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S
-from kvmha.policy.migration_prediction import copy_rounds
 
 import math
 
+from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S, copy_rounds
 from kvmha.record import Record
 
 # What ocf:kvmha:VirtualDomain advertises, which is enough for a guest of a few GiB.
@@ -53,8 +52,6 @@ DEFAULT_DOWNTIME_MS = 300
 """QEMU's own downtime-limit (qapi/migration.json)."""
 
 
-
-
 class GuestTimeouts(Record):
     """Timeouts of a guest's operations in seconds."""
 
@@ -84,8 +81,6 @@ class PrecopyEstimate(Record):
     """The guest writes slowly enough for the copy to catch up with it."""
     chain: str
     """How the seconds come about, in numbers."""
-
-
 
 
 def estimate_precopy(

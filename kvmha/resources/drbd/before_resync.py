@@ -10,7 +10,6 @@ exits with another code than 0 (drbd_sender.c, drbd_start_resync).
 """
 
 from __future__ import annotations
-from kvmha.policy import peer_data
 
 import os
 import sys
@@ -20,7 +19,7 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.ocf import state_file
 from kvmha.ocf.report import Report
-from kvmha.policy import peer_data, split_brain
+from kvmha.policy import peer_data
 from kvmha.policy.replica import INCONSISTENT
 from kvmha.resources.drbd import handler_call, lasting_file, peer_data_store, replica_state, split_brain_mark
 from kvmha.tools import drbd

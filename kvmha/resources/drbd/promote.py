@@ -37,7 +37,7 @@ def promote_replica(agent: Agent, *, source: str = "", patience_s: float = 0.0) 
     """
     attempt = Promotion(agent, PromotionProgress(source=source, patience_s=patience_s))
     while (act := attempt.wait_until_allowed()) != steps.DONE:
-        attempt.ask_drbd(act)
+        attempt.try_once(act)
     return attempt.state
 
 
@@ -49,7 +49,7 @@ class Promotion:
         self._resource = replica_state.resource_name(agent)
         self._progress = progress
         self._started_at = agent.host.now()
-        self.state = self._look()
+        self.state = self._gather()
 
     def wait_until_allowed(self) -> PromotionAct:
         """Carry out all acts before DRBD is asked; return PROMOTE, PROMOTE_ALONE, or DONE for a promoted replica."""
@@ -80,7 +80,7 @@ class Promotion:
             promotion_score.update_score(agent, self._resource, peer_notice.update_notice(agent, self._resource, state))
         return act
 
-    def ask_drbd(self, act: PromotionAct) -> None:
+    def try_once(self, act: PromotionAct) -> None:
         """Carry out PROMOTE or PROMOTE_ALONE."""
         if act == steps.PROMOTE_ALONE:
             # No failover fails for it.
@@ -89,9 +89,9 @@ class Promotion:
         if failure := _try_promote(self._agent, self.state, self._progress.source):
             self._progress = self._progress.replace(failure=failure)
         else:
-            self.state = self._look()
+            self.state = self._gather()
 
-    def _look(self) -> ReplicaState:
+    def _gather(self) -> ReplicaState:
         """Return the replica's state, and note what speaks against its promotion."""
         state = replica_state.gather_state(self._agent, self._resource, asks_cluster=True)
         if state is None:
@@ -110,7 +110,7 @@ class Promotion:
         if self._progress.source and commands.TOO_MANY_PRIMARIES in self._progress.failure:
             # A monitor that started a moment earlier, on either node, may have revoked what was allowed just now.
             dual_primary.open_for_source(self._agent, self._agent.env.migrate_source)
-        self.state = self._look()
+        self.state = self._gather()
 
     def _forbid_two(self) -> None:
         forbid_two_primaries(self._agent, self._resource)

@@ -18,7 +18,6 @@ accepted and never answered, the guest counts as possibly running until libvirt 
 from __future__ import annotations
 
 from kvmha import HELD_MARKS
-from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
@@ -57,7 +56,7 @@ class VirtualDomain(Agent):
     libvirt nor any other command.
     """
     params = PARAMS
-    actions = (
+    actions: tuple[Action, ...] = (
         Action(name="start", timeout=90),
         Action(name="stop", timeout=90),
         Action(name="monitor", timeout=30, interval=10, depth=0),
@@ -218,33 +217,9 @@ class VirtualDomain(Agent):
 
     def stop(self) -> int:
         """Stop the guest: by its own shutdown, else by force; succeed only on proof of absence."""
-        guest = self.find_guest()
-        if not self.may_hold_disks():
-            return self._stop(guest)
-        with self.drbd_disks().released_after_stop(guest):
-            return self._stop(guest)
+        from kvmha.resources.virtual_domain import stop
 
-    def _stop(self, guest: GuestIdentity | None) -> int:
-        from kvmha.ocf import state_file
-        from kvmha.resources.virtual_domain import firmware_watch, guest_name
-        from kvmha.resources.virtual_domain.stop import GuestStop
-
-        if guest is None:
-            guest_name.stop_unidentified(self)
-        else:
-            try:
-                guest = guest_name.current_identity(self, guest)
-            except CommandTimeout as error:
-                self.report.log(f"stopping {guest.label}: waiting, as {error}", warning=True)
-            wait = self.find_wait(guest)
-            GuestStop(self, guest, has_never_run=wait is not None and wait.cancel()).run()
-            if self.host.exists(state_file.path(firmware_watch.STATE_FILE, self.env.instance)):
-                from kvmha.resources.virtual_domain import firmware
-
-                firmware.copy_at_stop(self, guest.uuid)
-        self.forget_started()
-        state_file.discard(self.host, guest_state.STOP_ORDER_FILE, self.env.instance)
-        guest_name.forget_not_started(self)
+        stop.stop_guest(self)
         return codes.SUCCESS
 
     def migrate_to(self) -> int:

@@ -68,13 +68,61 @@ def explain_failure(error: str, target: str) -> str:
     return error
 
 
+def list_named(agent: VirtualDomain) -> list[str]:
+    """Return the resources of the parameter."""
+    return list(dict.fromkeys(agent.param("drbd_resources").split()))
+
+
+def list_held(agent: VirtualDomain, guest: GuestIdentity | None) -> list[str]:
+    """Return the resources to demote after a stop: also one that has left the parameter, and is still open."""
+    resources = list_named(agent)
+    with contextlib.suppress(CommandError, OSError):
+        if guest is not None and set(held_mark.list_marked(agent.host)) - set(resources):
+            resources += find_open(agent, guest, min(LOOK_LIMIT, agent.time_left() / 10))
+    return list(dict.fromkeys(resources))
+
+
+def find_open(agent: VirtualDomain, guest: GuestIdentity, limit: float = AGREEMENT_LIMIT) -> list[str]:
+    """Return the resources that the guest holds and has open: its definition may have changed since its start.
+
+    Raises CommandError.
+    """
+    from kvmha.tools import drbd
+
+    resources = {*list_named(agent), *held_mark.list_marked(agent.host)}
+    pids = qemu_process.find_processes(agent.host, guest)
+    replicas = drbd.replicas(agent.host, timeout=min(limit, agent.time_left())) if pids else ()
+    return [
+        replica.resource
+        for replica in replicas
+        if replica.resource in resources and any(openers.is_open_in(agent.host, pid, replica) for pid in pids)
+    ]
+
+
+def is_waiting_for_fencing(agent: VirtualDomain, status_xml: str) -> bool:
+    """Tell whether a guest writes to devices of DRBD only, and one of them holds its I/O until a fencing."""
+    from kvmha.storage.disks import find_disks, find_drbd_minor
+    from kvmha.tools import drbd
+    from kvmha.tools.domain import DomainXmlError
+
+    try:
+        disks = find_disks(agent.host, status_xml)
+        minors = {find_drbd_minor(agent.host, disk) for disk in disks if disk.is_written}
+        if not minors or None in minors:
+            return False
+        replicas = drbd.replicas(agent.host, timeout=max(agent.time_left(), 0.1))
+    except (CommandError, DomainXmlError):
+        return False
+    return any(replica.waits_for_fencing and minors.intersection(replica.minors) for replica in replicas)
+
+
 class DrbdDisks:
     """The disks of a guest during one action."""
 
     def __init__(self, agent: VirtualDomain) -> None:
         self._agent = agent
         self._host = agent.host
-        self._named: list[str] = list(dict.fromkeys(agent.param("drbd_resources").split()))
+        self._named = list_named(agent)
 
     @contextlib.contextmanager
     def promoted(self) -> Iterator[None]:
@@ -100,49 +148,6 @@ class DrbdDisks:
         """Hold the roles of a guest that runs already: they were promoted by hand, or by DRBD 9 itself."""
         unmarked = (resource for resource in self._named if not held_mark.is_marked(self._host, resource))
         self._try(unmarked, HeldRole.take_over)
-
-    def find_open(self, guest: GuestIdentity, limit: float = AGREEMENT_LIMIT) -> list[str]:
-        """Return the resources that the guest holds and has open: its definition may have changed since its start.
-
-        Raises CommandError.
-        """
-        from kvmha.tools import drbd
-
-        resources = {*self._named, *held_mark.list_marked(self._host)}
-        pids = qemu_process.find_processes(self._host, guest)
-        replicas = drbd.replicas(self._host, timeout=min(limit, self._agent.time_left())) if pids else ()
-        return [
-            replica.resource
-            for replica in replicas
-            if replica.resource in resources and any(openers.is_open_in(self._host, pid, replica) for pid in pids)
-        ]
-
-    def is_waiting_for_fencing(self, status_xml: str) -> bool:
-        """Tell whether a guest writes to devices of DRBD only, and one of them holds its I/O until a fencing."""
-        from kvmha.storage.disks import find_disks, find_drbd_minor
-        from kvmha.tools import drbd
-        from kvmha.tools.domain import DomainXmlError
-
-        try:
-            disks = find_disks(self._host, status_xml)
-            minors = {find_drbd_minor(self._host, disk) for disk in disks if disk.is_written}
-            if not minors or None in minors:
-                return False
-            replicas = drbd.replicas(self._host, timeout=max(self._agent.time_left(), 0.1))
-        except (CommandError, DomainXmlError):
-            return False
-        return any(replica.waits_for_fencing and minors.intersection(replica.minors) for replica in replicas)
-
-    @contextlib.contextmanager
-    def released_after_stop(self, guest: GuestIdentity | None) -> Iterator[None]:
-        """Demote the disks once the guest has stopped."""
-        resources = list(self._named)
-        with contextlib.suppress(CommandError, OSError):
-            if guest is not None and set(held_mark.list_marked(self._host)) - set(resources):
-                resources += self.find_open(guest, min(LOOK_LIMIT, self._agent.time_left() / 10))
-        yield
-        self.take_over()
-        self.release(dict.fromkeys(resources))
 
     @contextlib.contextmanager
     def two_primaries(self, resources: Sequence[str]) -> Iterator[None]:

@@ -55,9 +55,8 @@ def _start_copy(agent: VirtualDomain, state: dict[str, str]) -> None:
     """Start the copy with the agent's own parameters; no error of that fails the monitor."""
     from kvmha.host import CommandError
 
-    env = {f"OCF_RESKEY_{name}": value for name, value in agent.env.params.items()}
     try:
         state_file.write(agent.host, STATE_FILE, agent.env.instance, state)
-        agent.host.start(PROGRAM, log="/dev/null", env={**env, "OCF_RESOURCE_INSTANCE": agent.env.instance})
+        agent.host.start(PROGRAM, log="/dev/null", env=agent.env.replace(meta={}).to_environ())
     except (CommandError, OSError) as error:
         agent.report.log(f"cannot copy its UEFI variables and TPM to the other nodes: {error}", warning=True)

@@ -87,14 +87,8 @@ def monitor_unidentified(agent: VirtualDomain) -> int:
     return codes.NOT_RUNNING
 
 
-def stop_unidentified(agent: VirtualDomain) -> None:
-    """Stop a guest that its definition does not identify. Raises OcfError unless it is certainly absent."""
-    running = find_without_definition(agent)
-    if running is not None:
-        from kvmha.resources.virtual_domain.stop import GuestStop
-
-        GuestStop(agent, running).run()
-        return
+def require_absent(agent: VirtualDomain) -> None:
+    """Raise OcfError unless a guest is certainly absent that nothing identifies."""
     reason = _why_not_absent(agent)
     if reason and not state_file.read(agent.host, NOT_STARTED, agent.env.instance):
         raise OcfError(codes.ERR_GENERIC, reason)

@@ -144,7 +144,11 @@ class GuestMigration:
         # Another guest is not defined on the target, even if a domain of its name is defined here.
         is_persistent = domain.is_persistent and definition.is_kept_by_libvirt(self.agent)
         self._check_target_definition(is_persistent=is_persistent)
-        resources = self.agent.drbd_disks().find_open(self.guest) if self.agent.may_hold_disks() else []
+        resources = []
+        if self.agent.may_hold_disks():
+            from kvmha.resources.virtual_domain import drbd_disks
+
+            resources = drbd_disks.find_open(self.agent, self.guest)
         self._prepare(resources)
         if domain.is_persistent and saved_state.is_persistent_saved(self.agent, self.guest, self.libvirt):
             is_persistent = True

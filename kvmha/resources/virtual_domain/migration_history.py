@@ -7,8 +7,7 @@ also carries its last migrations in its domain's metadata. Those are lost when i
 from __future__ import annotations
 
 from kvmha.policy import migration_prediction
-from kvmha.policy.migration_prediction import MIGRATIONS_KEPT, PastMigration
-from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S
+from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S, MIGRATIONS_KEPT, PastMigration
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import migration_totals, saved_state
 from kvmha.tools.libvirt import LibvirtError

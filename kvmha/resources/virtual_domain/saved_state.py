@@ -12,7 +12,7 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.resources.virtual_domain import definition, started_domains
+from kvmha.resources.virtual_domain import definition, started_domains, stop_helper
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.pacemaker import csync2
@@ -216,16 +216,11 @@ def _lead_over_file(agent: VirtualDomain, guest: GuestIdentity) -> float:
 
 
 def _take_over_disks(agent: VirtualDomain, guest: GuestIdentity) -> None:
-    """Take over disks that moved since the last monitor into the cluster's definition. Raises OcfError."""
+    """Have disks that moved since the last monitor taken over into the cluster's definition."""
     started = agent.read_started()
-    disks = qemu_process.read_disks(agent.host, guest)
-    if started is None or not started.disks or disks == started.disks:
-        return
-    from kvmha.resources.virtual_domain import moved_disks
-
-    error = moved_disks.take_over(agent, guest, disks)
-    if error:
-        raise OcfError(codes.ERR_GENERIC, error)
+    if started is not None and started.disks and started.disks != qemu_process.read_disks(agent.host, guest):
+        timeout = agent.time_left() * 0.8
+        stop_helper.run(agent, stop_helper.FOLLOW_DISKS, timeout=timeout, name=guest.name, uuid=guest.uuid)
 
 
 def _save_definition(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:

@@ -192,10 +192,8 @@ class StartWait:
         lock = self._host.lock(state_file.path(WATCHER_LOCK, self._name), timeout=0.0)
         self._host.unlock(lock)
         if lock is not None:
-            given = {**self._agent.env.params, "CRM_meta_on_node": self._agent.env.node}
-            env = {f"OCF_RESKEY_{name}": value for name, value in given.items()}
             try:
-                self._host.start(PROGRAM, log="/dev/null", env={**env, "OCF_RESOURCE_INSTANCE": self._name})
+                self._host.start(PROGRAM, log="/dev/null", env=self._agent.env.replace(meta={}).to_environ())
             except (CommandError, OSError) as error:
                 self._agent.report.log(f"only its monitor will end its wait: {error}", warning=True)
         return lock is not None

@@ -11,20 +11,26 @@ holds the monitor, and the guest then ends by signals alone.
 One process counts as stopped before it has gone: a QEMU that is killed, and whose last writes DRBD holds until the peer
 is fenced. It executes nothing any more. While it has the devices open they stay promoted, so that no other node starts
 the guest; a start here comes after that fencing. A failed stop would have the only node fenced that is left.
+
+tests/unit/test_stop_reach.py lists all that a stop can reach. What proves nothing runs elsewhere (stop_helper.py).
 """
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha.host import SIGCONT, SIGKILL, SIGTERM, CommandError, CommandTimeout
-from kvmha.ocf import codes
+from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
+from kvmha.policy import guest_state
+from kvmha.resources.virtual_domain import firmware_watch, guest_name, saved_state, stop_helper
 from kvmha.resources.virtual_domain.libvirt_retry import LibvirtRetry
 from kvmha.tools.libvirt import CALL_LIMIT, SHUTDOWN_MODES, LibvirtError, LibvirtSilent, LibvirtUnreachable
 from kvmha.tools.qemu import qemu_process, qmp
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from typing import TypeVar
 
     from kvmha.policy.guest import GuestIdentity, GuestState
@@ -50,6 +56,9 @@ SETTLE_LIMIT = 4.0
 
 DRBD_LIMIT = 3.0
 """Seconds at the end in which DRBD is asked about a process that does not go."""
+
+HELPER_RESERVE = 1.0
+"""Seconds for the end of a helper whose time is up."""
 
 POLL = 0.25
 """Seconds between two checks while waiting."""
@@ -80,6 +89,37 @@ RUN_STATE_INTERVAL = 0.5
 
 CAN_SHUT_DOWN = ("running", "blocked", "shutdown")
 """States in which a guest reacts to its power button or agent."""
+
+
+def stop_guest(agent: VirtualDomain) -> None:
+    """Stop the resource's guest, and have its disks demoted. Raises OcfError unless it is provably absent."""
+    instance = agent.env.instance
+    guest = agent.find_guest()
+    resources = []
+    if agent.may_hold_disks():
+        from kvmha.resources.virtual_domain import drbd_disks
+
+        resources = drbd_disks.list_held(agent, guest)
+    if guest is not None:
+        try:
+            guest = guest_name.current_identity(agent, guest)
+        except CommandTimeout as error:
+            agent.report.log(f"stopping {guest.label}: waiting, as {error}", warning=True)
+        wait = agent.find_wait(guest)
+        GuestStop(agent, guest, has_never_run=wait is not None and wait.cancel()).run()
+        if agent.host.exists(state_file.path(firmware_watch.STATE_FILE, instance)):
+            stop_helper.run(agent, stop_helper.COPY_FIRMWARE, timeout=agent.time_left(HELPER_RESERVE), uuid=guest.uuid)
+            state_file.discard(agent.host, firmware_watch.STATE_FILE, instance)
+    elif (running := guest_name.find_without_definition(agent)) is not None:
+        GuestStop(agent, running).run()
+    else:
+        guest_name.require_absent(agent)
+    agent.forget_started()
+    state_file.discard(agent.host, guest_state.STOP_ORDER_FILE, instance)
+    guest_name.forget_not_started(agent)
+    if resources:
+        timeout = agent.time_left(HELPER_RESERVE)
+        stop_helper.run(agent, stop_helper.RELEASE_DISKS, timeout=timeout, resources=" ".join(resources))
 
 
 def shutdown_mode_errors(text: str) -> list[str]:
@@ -126,7 +166,8 @@ class GuestStop:
         """Stop the guest. Raises OcfError if it is not provably absent when the time is up."""
         if not self._why_not_absent():
             if self.agent.param("save_config_on_stop") or self.agent.param("sync_config_on_stop"):
-                self._try_to_save("after_end", self.shutdown_libvirt)
+                with self._despite_errors("after_end"):
+                    saved_state.after_end(self.agent, self.guest, self.shutdown_libvirt)
             return
         # libvirt forgets a QEMU that outlasts its destroy.
         status_xml = qemu_process.read_status_xml(self.host, self.guest)
@@ -140,7 +181,7 @@ class GuestStop:
                 self._press_power_button()
         self._power_off()
         reason = self._wait_until_absent(self.agent.time_left(DRBD_LIMIT))
-        if reason and self._is_killed() and self.agent.drbd_disks().is_waiting_for_fencing(status_xml):
+        if reason and self._is_killed() and self._waits_for_fencing(status_xml):
             self._warn("its QEMU is killed, and goes when DRBD's peer is fenced")
             return
         reason = reason and self._wait_until_absent(self.agent.time_left())
@@ -186,20 +227,22 @@ class GuestStop:
         """Save what the guest would lose by stopping, once."""
         if any(self.agent.param(name) for name in SAVE_PARAMETERS) and not self._has_saved:
             self._has_saved = True
-            self._try_to_save("before_stop", libvirt)
+            with self._despite_errors("before_stop"):
+                saved_state.before_stop(self.agent, self.guest, libvirt)
 
     def _save_memory(self) -> bool:
-        return bool(self.agent.param("snapshot")) and self._try_to_save("save_instead", self.shutdown_libvirt)
+        if self.agent.param("snapshot"):
+            with self._despite_errors("save_instead"):
+                return saved_state.save_instead(self.agent, self.guest, self.shutdown_libvirt)
+        return False
 
-    def _try_to_save(self, step: str, libvirt: Libvirt) -> bool:
-        """Call a function of saved_state, and return its result; no error of it keeps the guest from stopping."""
+    @contextlib.contextmanager
+    def _despite_errors(self, step: str) -> Iterator[None]:
+        """Log the error of a step that saves something: none keeps the guest from stopping."""
         try:
-            from kvmha.resources.virtual_domain import saved_state
-
-            return bool(getattr(saved_state, step)(self.agent, self.guest, libvirt))
+            yield
         except Exception as error:  # whatever it is, a defect of ours included: a guest that runs on is worse
             self._warn(f"{step}: {str(error) or type(error).__name__}")
-            return False
 
     def _shut_down(self, state: GuestState) -> None:
         """Request a shutdown by each mode in turn, until the guest has ended or cannot react, or the time is up.
@@ -402,6 +445,11 @@ class GuestStop:
         pids = (pid for pid, handle in self._process_handles.items() if not self.host.is_over(handle))
         processes = [self.host.process(pid) for pid in pids]
         return bool(processes) and all(process is not None and process.is_ending for process in processes)
+
+    def _waits_for_fencing(self, status_xml: str) -> bool:
+        from kvmha.resources.virtual_domain import drbd_disks
+
+        return drbd_disks.is_waiting_for_fencing(self.agent, status_xml)
 
     def _why_unkillable(self, pid: int) -> str:
         process = self.host.process(pid)

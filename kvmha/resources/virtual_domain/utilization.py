@@ -1,10 +1,9 @@
 """Write a guest's processors and memory to the cluster's utilization attributes, after a start or migration."""
 
 from __future__ import annotations
-from kvmha.tools.pacemaker import crm_utilization
 
 from kvmha.host import CommandError
-from kvmha.tools.pacemaker import crm_resource
+from kvmha.tools.pacemaker import crm_utilization
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

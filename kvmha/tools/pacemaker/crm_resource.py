@@ -18,12 +18,6 @@ WAIT_STEP_S = 10.0
 """Seconds after which a wait is looked into."""
 
 
-
-
-
-
-
-
 def wait_idle(host: Host, *, timeout: float) -> None:
     """Wait until the cluster has nothing to do any more. Raises CommandError when that takes longer.
 

@@ -7,9 +7,6 @@ if TYPE_CHECKING:
     from kvmha.host import Host
 
 
-
-
-
 def read_argv(resource: str, name: str) -> tuple[str, ...]:
     """Return the command that prints a utilization attribute."""
     return ("crm_resource", "--quiet", "--resource", resource, "--utilization", "--get-parameter", name)

@@ -1,7 +1,6 @@
 """Disks, guests and addresses as resources, with their places and operations."""
 
 from __future__ import annotations
-from kvmha.policy import start_checks
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
@@ -20,7 +19,7 @@ from kvmha.cluster.description.configuration.settings import (
 )
 from kvmha.cluster.description.fields import Booth, ClusterDescription, DrbdResource, FloatingIP, Guest, Node
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
-from kvmha.policy import timing
+from kvmha.policy import start_checks, timing
 from kvmha.policy.cluster_snapshot import UNCOUNTED
 from kvmha.policy.guest_state import WAIT_META
 from kvmha.policy.network_links import split_zone

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from types import ModuleType
 
 import pytest
@@ -20,7 +19,7 @@ from tests.fakes import DEAF, HANGS, REFUSES, SILENT, UNREACHABLE, qemu_cmdline
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 CONFIG = "/etc/kvmha/guests/web1.xml"
 STATUS = f"{STATUS_FOLDER}/web1.xml"
-SAVING = "kvmha.resources.virtual_domain.saved_state"
+SAVING = "kvmha.resources.virtual_domain.stop.saved_state"
 
 
 class Stop:
@@ -341,8 +340,7 @@ def saving(monkeypatch, libvirt, guest):
         return called
 
     module.before_stop, module.save_instead = note("before_stop"), note("save_instead")
-    monkeypatch.setitem(sys.modules, SAVING, module)
-    monkeypatch.setattr("kvmha.resources.virtual_domain.saved_state", module, raising=False)
+    monkeypatch.setattr(SAVING, module)
     return module
 
 
