@@ -576,8 +576,8 @@ deferral-stops-no-guest:
 loop-in-standby-stops-no-guest:
   harm: a guest is shut down, and no replica is left on which it could start
   file: features/reconcile/transition_loops.py
-  text: '_why_no_restart(context, loop))]'
-  instead: '"")]'
+  text: 'if loop.is_elsewhere and _is_in_standby('
+  instead: 'if False and _is_in_standby('
   tests:
     - contract/test_transition_loops.py::test_a_guest_in_a_standby_is_not_stopped_for_its_only_target
 
@@ -2703,12 +2703,20 @@ cold-start-power-is-off:
 # -------------------------------------------------------------------------------------------------------- clocks
 
 clock-outweighs-accepted-loss:
-  harm: a host whose data were given up returns, wins by its clock, and boots them
+  harm: a host whose data were given up returns, wins, and boots them
   file: alert/configuration_version.py
-  text: 'version // ERA + accepts_loss'
-  instead: 'version // ERA'
+  text: 'step = ERA - version % ERA'
+  instead: 'step = 1'
   tests:
-    - unit/alert/test_configuration_version.py::test_an_accepted_loss_wins_over_any_fencings_at_any_clock
+    - unit/alert/test_configuration_version.py::test_an_accepted_loss_wins_over_a_lone_start_and_that_over_fencings
+
+clock-removes-living-lock:
+  harm: a prune deletes the data of a backup that another node is writing
+  file: tools/restic/process.py
+  text: 'if not any(earliest - STALE_S'
+  instead: 'if True or any(earliest - STALE_S'
+  tests:
+    - sim/test_wrong_clocks.py::test_the_lock_of_a_running_backup_stays[days ahead]
 
 clock-outweighs-running-node:
   harm: a booting host replaces the configuration of the one that runs the guests
@@ -2748,7 +2756,7 @@ clock-of-absent-host:
   text: 'if found.has_unseen_clock:'
   instead: 'if False:'
   tests:
-    - unit/actions/pools/test_disk_users.py::test_while_a_host_is_off_a_date_counts_only_if_another_has_run_for_the_seven_days
+    - unit/actions/pools/test_disk_users.py::test_while_a_host_is_off_a_date_counts_only_if_another_has_been_in_the_cluster_for_seven_days
 
 clock-jump-ages-lost-peer:
   harm: after a jump of the clock a dead peer counts as one that went on, and its guests do not fail over

@@ -190,7 +190,7 @@ def test_recent_backups_stay(ahead_s):
     assert len(backups.read_backups(world, "db1")) < 8
 
 
-@for_each_error(quick="")
+@for_each_error(quick="days ahead")
 def test_the_lock_of_a_running_backup_stays(ahead_s):
     world = backups.with_three_backups()
     set_wrong(world, ahead_s, "n3")
