@@ -10,6 +10,7 @@ from kvmha.policy import migration_prediction
 from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S, MIGRATIONS_KEPT, PastMigration
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import migration_totals, saved_state
+from kvmha.store.files import MIGRATIONS
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.linux import proc_net
 from kvmha.tools.qemu import qemu_memory, qemu_process
@@ -23,8 +24,6 @@ if TYPE_CHECKING:
     from kvmha.resources.virtual_domain.migration_control import MigrationControl
     from kvmha.tools.libvirt import Libvirt, Progress
     from kvmha.tools.linux.proc_net import TcpSegments
-
-FOLDER = "/var/lib/kvmha/migrations"
 
 FAILURE_FILE = "migration-failure"
 """The kind of state file with the reason why the last migrate_to failed: Pacemaker keeps that in its log only."""
@@ -41,31 +40,14 @@ OUTCOME_RESERVE = 12.0
 
 def read(host: Host, resource: str) -> tuple[PastMigration, ...]:
     """Return the past migrations of a resource, the newest last; none if the file cannot be read."""
-    try:
-        return parse(host.read(_path(resource)))
-    except OSError:
-        return ()
+    return parse(MIGRATIONS.entry(resource).read_text(host))
 
 
 def parse(text: str) -> tuple[PastMigration, ...]:
     """Return the migrations in a JSON text; none if it cannot be parsed."""
-    import json
-
     from kvmha.store.decoding import from_plain
 
-    try:
-        return tuple(from_plain(PastMigration, entry) for entry in json.loads(text or "[]"))
-    except (ValueError, TypeError):
-        return ()
-
-
-def render(migrations: tuple[PastMigration, ...]) -> str:
-    """Return the migrations as JSON."""
-    import json
-
-    from kvmha.record import plain
-
-    return json.dumps([plain(migration) for migration in migrations])
+    return MIGRATIONS.load(text, lambda entries: tuple(from_plain(PastMigration, entry) for entry in entries)) or ()
 
 
 def merge(*lists: tuple[PastMigration, ...]) -> tuple[PastMigration, ...]:
@@ -76,11 +58,7 @@ def merge(*lists: tuple[PastMigration, ...]) -> tuple[PastMigration, ...]:
 
 def write(host: Host, resource: str, migrations: tuple[PastMigration, ...]) -> None:
     """Write the file of a resource. Raises OSError."""
-    host.write_note(_path(resource), render(migrations) + "\n")
-
-
-def _path(resource: str) -> str:
-    return f"{FOLDER}/{resource.replace('/', '_')}.json"
+    MIGRATIONS.entry(resource).write(host, migrations)
 
 
 class MigrationInputs(Record):
@@ -138,7 +116,9 @@ def record_migration(
             and not control.is_given_up
             and agent.time_left() >= OUTCOME_RESERVE / 2
         ):
-            (control.libvirt if reason else peer).set_migration_note(guest, render(migrations[-MIGRATIONS_IN_NOTE:]))
+            (control.libvirt if reason else peer).set_migration_note(
+                guest, MIGRATIONS.render(migrations[-MIGRATIONS_IN_NOTE:])
+            )
     except (OSError, LibvirtError) as error:
         agent.report.log(f"cannot record the migration of {guest.name}: {error}", warning=True)
 

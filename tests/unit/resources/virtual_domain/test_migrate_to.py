@@ -10,6 +10,7 @@ from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.migration_prediction import MOVED, PastMigration
 from kvmha.resources.virtual_domain import VirtualDomain, migration_history
+from kvmha.store.files import MIGRATIONS
 from kvmha.tools.libvirt import LibvirtError, LibvirtLost, LibvirtSilent, MigrationRefused, Progress, domain_log
 from kvmha.tools.linux import proc_net
 from kvmha.tools.network import ss
@@ -130,7 +131,7 @@ def counted(seconds):
 
 def test_a_guest_takes_along_what_its_moves_were_and_the_next_one_is_forecast_from_that(host, libvirt, target):
     # As n2 had it, which is where the guest came from: this node has seen none of its moves.
-    libvirt.notes["web1"] = migration_history.render((
+    libvirt.notes["web1"] = MIGRATIONS.render((
         PastMigration(at=1.0, source="n2", target="n1", result=MOVED, seconds=7.0, memory_mib=256.0, speed_mib_s=50.0,
              dirty_mib_s=0.0, written_mib_s=11.0, sent_mib=100.0, schedule="default"),
     ))  # fmt: skip
