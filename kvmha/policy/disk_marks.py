@@ -5,16 +5,14 @@ Invariant: only a file proves that nothing has written to it. A device can only 
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
+from typing import Final, Literal
+
 from kvmha.policy.disk_pieces import GOLDEN, count_pieces
+from kvmha.policy.site_switch import DiskMark
 from kvmha.policy.units import DAY_S
-from kvmha.record import Record
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from typing import Final, Literal
-
-    MarkVerdict = Literal["same", "unseen", "doubt", "written"]
+MarkVerdict = Literal["same", "unseen", "doubt", "written"]
 
 SAME: Final = "same"
 UNSEEN: Final = "unseen"
@@ -30,19 +28,6 @@ OVERDUE_S = 31 * DAY_S
 
 SAMPLES = 4
 """Pieces of a disk, beside its first, that show whether it was replaced, emptied or formatted."""
-
-
-class DiskMark(Record):
-    """What could be seen of a disk at a moment without reading it; empty if it was not found."""
-
-    place: str = ""
-    """A word for its path, format and layers."""
-    identity: str = ""
-    """A word that any change of a file changes."""
-    counter: str = ""
-    """A word for what counts a device's writes: another node or boot counts anew."""
-    writes: str = ""
-    """The count; of a file its size and time."""
 
 
 def judge_mark(old: DiskMark | None, new: DiskMark | None) -> MarkVerdict:

@@ -9,11 +9,9 @@ or two if its turn falls to the last backup of a guest that leaves its site.
 
 from __future__ import annotations
 
-from kvmha.record import Record
+from collections.abc import Iterable, Mapping, Sequence
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+from kvmha.record import Record
 
 SMALLEST = 4 << 20
 """Bytes of a piece. Small ones have less to read again where a guest writes here and there."""

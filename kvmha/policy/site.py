@@ -8,9 +8,8 @@ from __future__ import annotations
 import math
 
 from kvmha.policy.backup_records import UpkeepRecord
-from kvmha.policy.disk_marks import DiskMark
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.site_switch import SERVED, Taken
+from kvmha.policy.site_switch import SERVED, DiskMark, Taken
 from kvmha.record import Record
 from kvmha.remedy import advise
 

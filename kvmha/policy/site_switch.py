@@ -7,7 +7,6 @@ turn, or a person has said that the home is lost; the home ends a turn only afte
 
 from __future__ import annotations
 
-from kvmha.policy.disk_marks import DiskMark
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 
@@ -53,6 +52,19 @@ class Taken(Record):
     is_after_loss: bool = False
     since: float = 0.0
     """When it came there. A turn that ends a double run begins later."""
+
+
+class DiskMark(Record):
+    """What could be seen of a disk at a moment without reading it; empty if it was not found."""
+
+    place: str = ""
+    """A word for its path, format and layers."""
+    identity: str = ""
+    """A word that any change of a file changes."""
+    counter: str = ""
+    """A word for what counts a device's writes: another node or boot counts anew."""
+    writes: str = ""
+    """The count; of a file its size and time."""
 
 
 class Absence(Record):

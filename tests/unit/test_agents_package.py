@@ -11,6 +11,7 @@ import pytest
 
 import agents_package
 from agents_package import CHECKOUT
+from tests import reach
 
 FOLDERS = {"resources", "ocf", "alert", "nodes", "storage", "firmware", "store", "tools", "policy", "trace", "host"}
 LIBRARIES = {"libvirt", "libvirt_qemu", "lxml"}
@@ -33,6 +34,14 @@ IMPORTS_BY_NAME = {
     "decisions.py": "to replay a decision, which no agent does",
 }
 
+ACTIONS = (
+    *("start", "stop", "monitor", "promote", "demote", "notify", "migrate_to", "migrate_from", "validate_all"),
+    *("follow_disks", "copy_firmware", "release_disks"),
+)
+
+UNREACHED_LINES = 5500
+"""Of definitions that share a module with something that a program reaches. Split the module before you raise this."""
+
 LOAD_ALL = """\
 import importlib, sys
 sys.path.insert(0, sys.argv[1])
@@ -46,6 +55,10 @@ def modules():
     return agents_package.find_modules()
 
 
+def name_module(file):
+    return ".".join(file.relative_to(CHECKOUT).with_suffix("").parts).removesuffix(".__init__")
+
+
 def format_way(modules, file):
     """Return the imports that lead from a program to a file."""
     name = str(file.relative_to(CHECKOUT))
@@ -56,6 +69,14 @@ def test_the_agents_import_only_from_the_lowest_packages(modules):
     library = CHECKOUT / "kvmha"
     above = [file for file in modules if file.parent != library and file.relative_to(library).parts[0] not in FOLDERS]
     assert [format_way(modules, file) for file in above if modules[file] not in above] == []
+
+
+def test_little_in_the_package_is_out_of_reach(modules):
+    reached = reach.reach(map(reach.find_program, agents_package.list_programs()), methods=ACTIONS)
+    held = map(reach.find_module, map(name_module, modules))
+    definitions = {reach.Definition(module, name) for module in held for name in module.definitions}
+    lines = reach.count_lines(definitions - reached.keys())
+    assert sum(lines.values()) <= UNREACHED_LINES, lines.most_common(10)
 
 
 def test_the_package_depends_on_each_library_that_it_imports(modules):
@@ -88,7 +109,7 @@ def test_each_module_loads_without_the_rest(modules, tmp_path):
         relative = file.relative_to(CHECKOUT)
         (tmp_path / relative).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / relative).symlink_to(file)
-        names.append(".".join(relative.with_suffix("").parts).removesuffix(".__init__"))
+        names.append(name_module(file))
     argv = [sys.executable, "-B", "-c", LOAD_ALL, str(tmp_path), *names]
     done = subprocess.run(argv, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

@@ -18,9 +18,9 @@ from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.site import Replica
 from kvmha.tools.domain import completion, find_attribute, parse_tree
 from kvmha.tools.domain.differences import describe_differences
-from kvmha.tools.domain.disk_elements import make_driver
+from kvmha.tools.domain.disk_elements import STORAGE_PARTS, make_driver
 from kvmha.tools.domain.disks import parse_hard_disks, read_disk
-from kvmha.tools.domain.new_machine import STORAGE_PARTS, with_storage
+from kvmha.tools.domain.new_machine import with_storage
 
 OWN_FIELDS = ("name", "nodes", "prefers", "lock_time", "options.domain")
 """Each site has its own."""

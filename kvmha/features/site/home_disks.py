@@ -20,10 +20,10 @@ from kvmha.errors import UserError
 from kvmha.features.site import arrival, last_changes, pull
 from kvmha.features.site.disk_writes import read_mark
 from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, DiskMark, judge_mark
+from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
 from kvmha.policy.formats import format_bytes
 from kvmha.policy.site_messages import HomeGuest
-from kvmha.policy.site_switch import Absence, is_same_time
+from kvmha.policy.site_switch import Absence, DiskMark, is_same_time
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise

@@ -19,6 +19,7 @@ from kvmha.policy import disk_marks
 from kvmha.policy.backup_plan import BackupSettings
 from kvmha.policy.claims import READ, ClaimKind
 from kvmha.policy.site import Replica, ReplicaDisk, SiteSettings, SiteState
+from kvmha.policy.site_switch import DiskMark
 from kvmha.policy.stored_backups import Backup
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.restic import Restic
@@ -152,7 +153,7 @@ class Standby(abc.ABC):
     def describe_disks(self, disks: Mapping[str, ReplicaDisk]) -> dict[str, Disk]:
         """Return those of these disks that the site has, without bringing them to this node."""
 
-    def read_marks(self, replica: Replica) -> dict[str, disk_marks.DiskMark]:
+    def read_marks(self, replica: Replica) -> dict[str, DiskMark]:
         """Return the marks of a replica's disks as they are now, by target."""
         return {target: read_mark(self.host, disk) for target, disk in self.describe_disks(replica.disks).items()}
 

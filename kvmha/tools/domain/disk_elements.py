@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
     from kvmha.tools.domain.disks import Disk
 
+STORAGE_PARTS = ("driver", "source", "auth", "backingStore", "encryption", "mirror")
+"""What a disk says of its storage; all else is what the guest sees."""
+
 PREFIXES = {"virtio": "vd", "scsi": "sd", "sata": "sd", "ide": "hd"}
 """By bus, how the targets of its disks begin."""
 

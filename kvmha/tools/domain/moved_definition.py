@@ -7,6 +7,7 @@ from xml.etree.ElementTree import Element
 
 from kvmha.policy import vlan_bridges
 from kvmha.tools.domain import find_attribute, parse_tree
+from kvmha.tools.domain.disk_elements import STORAGE_PARTS
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.domain.editor import (
     DomainEditor,
@@ -18,7 +19,6 @@ from kvmha.tools.domain.editor import (
     replace,
 )
 from kvmha.tools.domain.interfaces import SOURCE_ATTRIBUTES
-from kvmha.tools.domain.new_machine import STORAGE_PARTS
 
 ANY_NETWORK = "*"
 NO_NETWORK = "none"

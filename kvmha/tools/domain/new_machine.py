@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.boot_order import with_boot_once
-from kvmha.tools.domain.disk_elements import NATIVE
+from kvmha.tools.domain.disk_elements import NATIVE, STORAGE_PARTS
 from kvmha.tools.domain.disk_order import place_new_disks
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.domain.editor import (
@@ -26,9 +26,6 @@ from kvmha.tools.domain.screens import without_listeners
 
 MAC_PREFIX = "52:54:00"
 """The addresses that libvirt and QEMU give to guests."""
-
-STORAGE_PARTS = ("driver", "source", "auth", "backingStore", "encryption", "mirror")
-"""What a disk says of its storage; all else is what the guest sees."""
 
 CHOSEN_BY_LIBVIRT = ("devices/interface/target", "devices/tpm/backend/source")
 """Names and paths on the host that libvirt chooses for each guest unless a definition has them."""

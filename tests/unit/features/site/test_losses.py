@@ -13,9 +13,8 @@ from kvmha.errors import UserError
 from kvmha.features.site import home_cluster, home_disks, pull, pull_round, watch
 from kvmha.host import CommandTimeout, Host
 from kvmha.policy import site_messages as messages
-from kvmha.policy.disk_marks import DiskMark
 from kvmha.policy.site_messages import HomeGuest, Reply
-from kvmha.policy.site_switch import Absence, Watch
+from kvmha.policy.site_switch import Absence, DiskMark, Watch
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.restic import Restic
 from tests.fakes import FakeHost
