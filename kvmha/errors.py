@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha import running_command
-from kvmha.remedy import Advice, Remedy, about, join, problem_of, remedies_of, subject_of, with_remedy
+from kvmha.remedy import Advice, Remedy, about, join, parse_subject, problem_of, remedies_of, subject_of, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -68,6 +68,19 @@ def describe_error(error: BaseException) -> str:
     earlier = describe_error(error.__context__) if error.__context__ else ""
     quoted = Advice("", (remedy for remedy in remedies_of(earlier) if str(remedy) in message))
     return Advice(message, remedies_of(quoted, message), subject_of(message))
+
+
+def says_unchanged(text: str) -> bool:
+    """Tell whether a text quotes another command's word that nothing was changed."""
+    return UNCHANGED in text
+
+
+def without_unchanged(text: str) -> str:
+    """Return a text without that word, which is not true of a command that has changed something before."""
+    import re
+
+    pattern = rf"[;\n] ?{UNCHANGED}| \({UNCHANGED}\)|{UNCHANGED}; "
+    return parse_subject(re.sub(pattern, "", text)) if says_unchanged(text) else text
 
 
 def no_such(kind: str, name: str, names: Iterable[str], *, option: str = "") -> UserError:

@@ -113,6 +113,12 @@ def subject_of(text: str) -> str:
     return text.subject if isinstance(text, Advice) else ""
 
 
+def parse_subject(text: str, remedies: Iterable[Remedy] = ()) -> str:
+    """Return a message with its subject as a value again: an exit reason or the other site brings the bare text."""
+    subject, colon, _ = text.partition(": ")
+    return Advice(text, remedies, subject if colon else "")
+
+
 def problem_of(text: str) -> str:
     """Return a text without the subject that ``about`` has given it."""
     subject = subject_of(text)

@@ -14,6 +14,7 @@ ALLOWED = (
     ("tests/unit/lab/test_vagrant.py", "vagrant is not installed", "./dev test --vagrant installs it"),
     ("tests/unit/tools/kubevirt/", "KVMHA_KUBEVIRT_SCHEMA", "the schema is a file of another project"),
     ("tests/contract/test_earlier_releases.py", "has no history", "a shallow clone, or an archive"),
+    ("tests/sim/test_mixed_releases.py", "has no history", "a shallow clone, or an archive"),
     ("tests/contract/test_packages.py", "not a Git repository", "an archive"),
     ("tests/contract/test_drill_rules.py", "(gawk|busybox) is not installed", "Debian's own awk, mawk, has run"),
     ("tests/contract/test_metadata.py", "ocf-ra-1.1.rng", "only Debian 13 has it: tests/lab/test_debian_13.py"),

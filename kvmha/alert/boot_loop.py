@@ -23,9 +23,6 @@ LIMIT = 3
 SAME_LOSS_S = 120.0
 """One loss may be reported for several requests. Within so many seconds, only a power-on parts two fencings."""
 
-DRILL_VARIABLE = "KVMHA_DRILL_OBSERVER"
-"""In the environment of the process that observes a node for as long as a drill lasts."""
-
 
 class Fencings(Record):
     """What this node has heard of another one."""

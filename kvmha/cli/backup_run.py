@@ -3,21 +3,17 @@
 from __future__ import annotations
 
 import argparse
-import os
-import sys
 
-from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.cli.backup_choice import print_json_list
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
-from kvmha.features.backup import last_backup, manual_run, peer_backup, timer_run
+from kvmha.features.backup import manual_run, timer_run
 from kvmha.features.backup.maintenance import MaintenanceProblem
 from kvmha.features.backup.proof_schedule import ProofOutcome
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import Host
 from kvmha.host.interruption import Interruptible
-from kvmha.remedy import advise
 from kvmha.tools.systemd import background
 
 FAILED = 1
@@ -25,15 +21,11 @@ FAILED = 1
 
 def run_backups(args: argparse.Namespace, host: Host) -> int:
     """Make the backups, and print what came of each."""
-    if bool(args.guests) + args.all + args.due + args.from_snapshot != 1 or (args.from_snapshot and args.dry_run):
+    if bool(args.guests) + args.all + args.due != 1:
         raise UserError("expected GUEST, --all or --due, and only one of them")
     if args.due and (args.full or args.override):
         raise UserError("--due: cannot be used with --full or --override (name a guest, or give --all instead)")
-    if args.when_idle or args.last is not None or args.give_back:
-        return _work_for_site(args, host)
     background.yield_to_guests(host)
-    if args.from_snapshot:
-        return _store_snapshot(host)
     printer = _Printer(start_report(args), is_due=args.due)
     # Whoever ends it, the guest's own disks are in use again before this process goes.
     with Interruptible():
@@ -59,35 +51,6 @@ def _back_up(args: argparse.Namespace, host: Host, printer: _Printer) -> None:
             printer.report.step(line)
     else:
         printer.print_proof(timer_run.run_due_work(host, printer.print_backup, printer.print_problem))
-
-
-def _work_for_site(args: argparse.Namespace, host: Host) -> int:
-    """Do what another node asks for a switch of sites, at the usual priority: the guest's users are waiting."""
-    if len(args.guests) != 1 or args.dry_run or args.full or args.override:
-        raise UserError(
-            "expected one GUEST, and no other option", "run " + advise("kvmha site switch", place="at the standby site")
-        )
-    printer = _Printer(start_report(args), is_due=False)
-    (guest,) = args.guests
-    with Interruptible():
-        if args.give_back:
-            last_backup.give_back_here(host, guest)
-        elif args.when_idle:
-            printer.print_backup(last_backup.back_up_when_idle(host, guest, print_progress))
-        else:
-            sends = last_backup.SENDS_CHANGES in os.environ
-            outcome = last_backup.back_up_last_here(host, guest, args.last, print_progress, sends_changes=sends)
-            printer.print_backup(outcome)
-    print_json_list(printer.report, printer.outcomes)
-    return FAILED if printer.has_failed else 0
-
-
-def _store_snapshot(host: Host) -> int:
-    restic = repository.open_repository(host, cluster_records.read_known(host).settings)
-    with Interruptible():
-        # Printing fails once the connection from the guest's node is gone.
-        print(peer_backup.store_snapshot(host, restic, sys.stdin.read(), lambda: print(flush=True)))
-    return 0
 
 
 class _Printer:

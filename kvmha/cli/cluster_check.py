@@ -10,8 +10,10 @@ from kvmha.cli.findings import announce_queries, print_report, print_rules
 from kvmha.cluster import check
 from kvmha.cluster.state import own_facts
 from kvmha.cluster.state.check_facts import CheckSources, gather_cluster_facts
+from kvmha.cluster.state.node_query import FactsRequest
 from kvmha.errors import UserError
 from kvmha.host import Host
+from kvmha.record import plain
 
 
 def check_cluster(args: argparse.Namespace, host: Host) -> int:
@@ -29,20 +31,15 @@ def print_facts(args: argparse.Namespace, host: Host) -> int:
     """Print the facts of this node, or only publish the part that concerns the other nodes."""
     if args.measure and not args.about_host:
         raise UserError("--measure: needs --host")
-    if args.of_definition:
-        from kvmha.actions.admission import definition, same_things
-
-        print(same_things.format_answer(host, definition.parse(sys.stdin.read(), "standard input").xml))
-    elif args.publish:
+    if args.publish:
         from kvmha.actions.replication import last_equal
 
         if not args.dry_run:
             last_equal.note(host)
         own_facts.publish(host, args.node, is_dry_run=args.dry_run)
-    elif args.about_host:
-        print(json.dumps(own_facts.report_host(host, args.node, measures=args.measure)))
     else:
-        print(json.dumps(own_facts.report_node(host, args.node, is_dry_run=args.dry_run)))
+        request = FactsRequest(node=args.node or "", measures=args.measure, is_dry_run=args.dry_run)
+        print(json.dumps(plain((own_facts.report_host if args.about_host else own_facts.report_node)(host, request))))
     return 0
 
 

@@ -10,7 +10,6 @@ from kvmha.cli.messages import confirm
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
-from kvmha.features.power.node_shutdown import NodeShutdown
 from kvmha.host import Host
 from kvmha.policy.formats import format_duration
 from kvmha.policy.shutdown import NOTICE_S, format_waves
@@ -19,13 +18,10 @@ from kvmha.policy.shutdown import NOTICE_S, format_waves
 def shut_down(args: argparse.Namespace, host: Host) -> int:
     """Print the plan, have it confirmed, and begin."""
     report = start_report(args)
-    if (args.at_node or args.boot) and args.dry_run:
+    if args.boot and args.dry_run:
         raise UserError("--dry-run: cannot be used with --boot")
     if args.boot:
         shutdown.finish_after_boot(host, report.step)
-        return 0
-    if args.at_node:
-        NodeShutdown(host, shutdown.parse_request(args.at_node), report.step).run()
         return 0
 
     def approve(plan: shutdown.ShutdownPlan) -> None:

@@ -16,7 +16,6 @@ from kvmha.cli.output import print_table
 from kvmha.features.guests import console, details, load, overview, undo
 from kvmha.features.guests.overview import GuestOverview
 from kvmha.host import Host
-from kvmha.nodes import relayed_messages
 from kvmha.policy import run_state
 from kvmha.policy.guest_load import GuestLoad
 from kvmha.policy.unfinished_work import describe
@@ -69,7 +68,8 @@ def _format_percent(sample: GuestLoad | None) -> str:
 def _print_waiting(guests: tuple[GuestOverview, ...]) -> None:
     for guest in guests:
         if guest.remark:
-            print(relayed_messages.name_exit_reason(guest.name, guest.remark))
+            # Most exit reasons begin with their guest already, as "web1 is paused".
+            print(guest.remark if guest.remark.startswith(guest.name) else f"{guest.name}: {guest.remark}")
         for change in guest.waiting:
             print(f"{guest.name}: {change}")
 

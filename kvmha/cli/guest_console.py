@@ -6,18 +6,33 @@ import argparse
 import functools
 import os
 import sys
+from collections.abc import Callable
 
 from kvmha.errors import UserError
 from kvmha.features.guests import console, console_holder
 from kvmha.host import Host
+from kvmha.nodes.calls import Nothing
 
 VNC_PORT = 5900
 
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Connect a person or a program with a guest."""
+    return _report_taken(lambda: _connect(args, host))
+
+
+@console.OPEN_CONSOLE.answered_by
+def _answer(host: Host, request: console.ConsoleRequest) -> Nothing:
+    if code := _report_taken(
+        lambda: console.open_here(host, request.guest, request.kind, takes_over=request.takes_over)
+    ):
+        sys.exit(code)
+    return Nothing()
+
+
+def _report_taken(connect: Callable[[], int]) -> int:
     try:
-        return _connect(args, host)
+        return connect()
     except console_holder.TakenError as error:
         if not os.environ.get(console_holder.REPORT_TAKEN):
             raise
@@ -26,8 +41,6 @@ def run(args: argparse.Namespace, host: Host) -> int:
 
 
 def _connect(args: argparse.Namespace, host: Host) -> int:
-    if args.at_node:
-        return console.open_here(host, args.guest, args.at_node, takes_over=args.take_over)
     if args.take_over and (args.vnc or args.stdio):
         raise UserError("--take-over: only for the serial console (leave it out: several people can share the screen)")
     if not args.vnc:

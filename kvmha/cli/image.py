@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import argparse
-import functools
 import json
 
-from kvmha import decision_journal
 from kvmha.actions.command_frame.secret_input import read_secret
-from kvmha.actions.images import catch_up, downloads, inventory, node_copies, sources
+from kvmha.actions.images import downloads, inventory, sources
 from kvmha.actions.images.add import ImageOrder, add_image
 from kvmha.actions.images.remove import remove_image
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
-from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.formats import format_bytes
@@ -75,19 +72,3 @@ def print_images(args: argparse.Namespace, host: Host) -> int:
                 f"image add {path})"
             )
     return 0
-
-
-def work_at_node(args: argparse.Namespace, host: Host) -> int:
-    """Do this node's part of the other verbs."""
-    errors = []
-    if args.fetch:
-        catch_up.fetch_image(host, args.fetch[0], args.fetch[1:])
-    elif args.tidy:
-        catch_up.tidy_up(host, functools.partial(decision_journal.log_warning, event="image"))
-    elif args.catch_up:
-        errors = catch_up.catch_up(host, print)
-    else:
-        print(json.dumps(plain(node_copies.read_own(host, LiveCluster(host).require().records))))
-    for error in errors:
-        print_progress(f"kvmha: {error}")
-    return 1 if errors else 0

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 from typing import TYPE_CHECKING
 
 from kvmha.cli import output
@@ -22,7 +21,7 @@ COLUMNS = ("incident", "when", "what")
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """List the reports, show one, or write those that are due."""
-    if args.write or args.keep:
+    if args.write:
         return _write(args, host)
     if args.dry_run:
         raise UserError("--dry-run: needs --write")
@@ -46,11 +45,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
 def _write(args: argparse.Namespace, host: Host) -> int:
     from kvmha.features.incidents import writer
 
-    if args.id or args.html or (args.keep and (args.json or args.dry_run)):
+    if args.id or args.html:
         raise UserError("--write: cannot be used with other options than --json and --dry-run")
-    if args.keep:
-        writer.keep_report(host, sys.stdin.read())
-        return 0
     changes = output.start_report(args)
     unreported = writer.list_unreported(host) if args.dry_run else ()
     written = () if args.dry_run else writer.write_due_reports(host)

@@ -102,8 +102,8 @@ ASK = "--ask"
 IMAGE_LOCKED = '"write" lock'
 """What QEMU and its tools say of an image that another process has open. libvirt passes on no more than that line."""
 
-TRY_PORTS = "--try-ports"
-"""What kvmha cluster setup calls kvmha with on each host, before the ports to try."""
+AT_NODE = "at-node"
+"""What kvmha calls kvmha with on a node, before the name of the call."""
 
 DEBUG = "--debug"
 DEBUG_HELP = "print each program and call of libvirt on standard error"
@@ -155,12 +155,7 @@ def _run(argv: list[str], host: Host) -> int:
             from kvmha.cli import watcher
 
             return watcher.answer(argv[1:], lambda words: _run(words, host))
-        if argv[:-1] == [TRY_PORTS]:
-            from kvmha.cli import port_trial
-
-            return port_trial.print_answer(argv[-1])
-        args = make_parser(argv).parse_args(argv)
-        running_command.words.set(("kvmha", *argv))
+        args = _parse_arguments(argv)
         if "debug" in args or running_command.CALLER_TRACES in os.environ:
             return _run_traced(args, host)
         return _run_verb(args, host)
@@ -184,6 +179,23 @@ def _run(argv: list[str], host: Host) -> int:
         if error.errno not in REFUSALS:
             raise
         return _print_error(f"{error.filename or 'a file'}: {error.strerror}", FAILED)
+
+
+def _parse_arguments(argv: list[str]) -> argparse.Namespace:
+    """Return the arguments of a verb, or the handler of another node's call."""
+    if argv[:1] == [AT_NODE]:
+        from kvmha.cli import at_node
+
+        return argparse.Namespace(handler=lambda _args, host: at_node.run(host, argv[1:]))
+    if argv[1:] and "--help" not in argv:
+        from kvmha.nodes import previous_release
+
+        if call := previous_release.parse_command(argv):
+            from kvmha.cli import at_node
+
+            return argparse.Namespace(handler=lambda _args, host: at_node.run_for_previous_release(host, *call))
+    running_command.words.set(("kvmha", *argv))
+    return make_parser(argv).parse_args(argv)
 
 
 def _run_verb(args: argparse.Namespace, host: Host) -> int:

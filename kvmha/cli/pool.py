@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
-import re
 import sys
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
@@ -118,32 +117,6 @@ def repair(args: argparse.Namespace, host: Host) -> int:
     code = _report(done.problems)
     report.finish(node=args.node, disks=done.disks, waiting=done.waiting, problems=done.problems)
     return code
-
-
-def answer(args: argparse.Namespace, host: Host) -> int:
-    """Print for another node what names the disks on this one, where a device has data, or their checksums."""
-    if args.sums:
-        from kvmha.storage import page_sums
-
-        device, parts = args.sums
-        if not re.fullmatch(r"[0-9]+\+[0-9]+(,[0-9]+\+[0-9]+)*", parts):
-            raise UserError(f"--sums: not a list of parts: {parts[:40]!r} (expected START+LENGTH,... in bytes)")
-        numbers = [int(number) for number in re.split("[+,]", parts)]
-        print(page_sums.read(host, device, zip(numbers[::2], numbers[1::2])))
-        return 0
-    if args.used:
-        from kvmha.actions.pools import used_parts
-
-        device, size = args.used
-        if not size.isdecimal():
-            raise UserError(f"--used: not a size: {size!r} (expected bytes)")
-        print(json.dumps(used_parts.query_here(host, device, int(size))))
-        return 0
-    from kvmha.actions.guest_config.guest_store import query_cluster
-    from kvmha.actions.pools.disk_users import find_users
-
-    print(json.dumps(plain(find_users(host, query_cluster(host)))))
-    return 0
 
 
 def _warn(message: str) -> None:

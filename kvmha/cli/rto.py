@@ -29,10 +29,6 @@ VERDICTS = {KEEPS: "within its limit", BREAKS: "misses its limit", NOT_PROMISED:
 def run(args: argparse.Namespace, host: Host) -> int:
     """Print the recovery times of all guests."""
     snapshot, status = gather_status(host, cluster_options.chosen_files(args))
-    if args.measured:
-        if not args.cib:
-            print(json.dumps(plain(outage_history.gather_own_outages(host, snapshot))))
-        return 0
     entries = recovery_limits.compare_with_limits(host, snapshot, status, _gather_measurements(args, host, snapshot))
     report = output.start_report(args)
     if args.alert and args.dry_run:

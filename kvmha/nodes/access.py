@@ -7,7 +7,6 @@ streams for long, or outlives the process has a connection of its own.
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
@@ -130,14 +129,6 @@ class NodeAccess:
     def host_of(self, node: str) -> Host:
         """Return a node as a host, for functions that only run commands."""
         return self.host if node == self.here else RemoteHost(self, node)
-
-    def query_json(self, node: str, *words: str, timeout: float, ok: tuple[int, ...] | None = (0,)) -> Any:
-        """Return the JSON that a command prints on a node. Raises CommandError, also for any other output."""
-        done = self.run(node, *words, timeout=timeout, ok=ok)
-        try:
-            return json.loads(done.out)
-        except ValueError:
-            raise CommandFailed(done) if done.rc else CommandError(words, f"printed no JSON on {node}") from None
 
 
 class RemoteHost(Host):

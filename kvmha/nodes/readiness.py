@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 
 from kvmha.host import CommandError
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.record import Record
-from kvmha.store.decoding import from_plain
 
 
 class NodeReadiness(Record):
@@ -22,16 +21,12 @@ class NodeReadiness(Record):
     """The drill that is run from there."""
 
 
+READINESS = Call("node-readiness", Nothing, NodeReadiness)
+
+
 def query_readiness(access: NodeAccess, node: str) -> NodeReadiness:
     """Return whether a node answers and has kvmha, and what it is busy with."""
     try:
-        done = access.run(node, "kvmha", "drill", "at-node", "hello", timeout=LOGIN_TIMEOUT_S, ok=None)
+        return READINESS.call(access, node, Nothing(), timeout=LOGIN_TIMEOUT_S)
     except CommandError as error:
         return NodeReadiness(why=str(error))
-    if done.rc != 0:
-        lines = [line.strip() for line in done.err.splitlines() if line.strip()]
-        return NodeReadiness(why=lines[-1][:160] if lines else f"exited with {done.rc}")
-    try:
-        return from_plain(NodeReadiness, json.loads(done.out))
-    except ValueError:
-        return NodeReadiness(why="its answer cannot be parsed")

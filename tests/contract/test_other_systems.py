@@ -18,6 +18,7 @@ from kvmha.features.apply import host_ports
 from kvmha.features.apply.host_survey import HostSurvey
 from kvmha.host import Host
 from kvmha.lab.image import isolated_argv
+from kvmha.nodes import calls
 from kvmha.policy import offered_devices, vmware_devices
 from kvmha.remedy import remedies_of
 from kvmha.tools.proxmox import guest_conf
@@ -113,11 +114,13 @@ def read_commands(checkout, page, program):
 
 
 def try_ports(*targets, on="ip netns exec peer"):
-    return f"{on} {sys.executable} -m kvmha {host_ports.OPTION} '{json.dumps(targets)}'\n"
+    request = json.dumps({"targets": [dict(zip(("address", "port", "source"), target)) for target in targets]})
+    return f"echo '{request}' | {on} {sys.executable} -m kvmha at-node {host_ports.TRY_PORTS.name}\n"
 
 
 def list_answers(lines):
-    return [line.removeprefix(host_ports.ANSWER) for line in lines if line.startswith(host_ports.ANSWER)]
+    answers = (reply.answer for reply in map(calls.parse_reply, lines) if reply)
+    return [[tuple(target.values()) for target in answer["targets"]] for answer in answers]
 
 
 def test_the_trial_finds_firewalld_and_the_manual_and_the_remedy_each_open_the_ports(checkout):
@@ -132,13 +135,17 @@ def test_the_trial_finds_firewalld_and_the_manual_and_the_remedy_each_open_the_p
         f"{close}{remedy.command}\n",
         try_ports(*TCP, other_link),
     )
-    assert list_answers(on_host(checkout, "firewalld", FIREWALLD + "".join(steps))) == ["[0, 1, 2, 3, 4]", "[5]", "[]"]
+    assert list_answers(on_host(checkout, "firewalld", FIREWALLD + "".join(steps))) == [
+        [*TCP, UDP],
+        [("10.77.0.11", 16509, "")],
+        [],
+    ]
 
 
 def test_corosync_that_passes_a_firewall_as_replies_is_not_blocked(checkout):
     here = try_ports(("10.77.0.1", 5405, "10.77.0.11"), on="")
     script = f"{FIREWALLD}{try_ports(UDP).strip()} &\n{here}wait $!\n"
-    assert "[]" in list_answers(on_host(checkout, "firewalld", script))
+    assert [] in list_answers(on_host(checkout, "firewalld", script))
 
 
 def test_setup_warns_of_firewalld_and_refuses_only_where_corosync_has_no_way(checkout):

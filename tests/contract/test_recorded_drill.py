@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import re
 import time
@@ -16,12 +17,13 @@ from kvmha.store.files import DRILL_CONF, DRILL_RUNNER
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
+from tests import replies
 from tests.contract.test_recorded_incident import crm_mon_xml
 from tests.contract.test_recorded_status import RECORDED
 from tests.fakes import FakeHost
 
 QUIET = '<crm_mon><summary><current_dc present="true" with_quorum="true"/></summary><nodes/><resources/></crm_mon>'
-HELLO = ("kvmha", "drill", "at-node", "hello")
+HELLO = ("kvmha", "at-node", "node-readiness")
 IDLE = json.dumps({"operations": {}})
 
 
@@ -42,12 +44,14 @@ class Node(FakeHost):
 
     def hello(self, *nodes, answer):
         for node in nodes:
-            self.commands[HELLO if node == "n1" else ssh.argv(node, *HELLO)] = answer
+            self.commands[HELLO if node == "n1" else ssh.argv(node, *HELLO)] = (
+                replies.answer(json.loads(answer)) if isinstance(answer, str) else answer
+            )
 
     def run(self, *argv, **options):
         # Whatever else a drill asks a node beforehand, it can do.
         if argv not in self.commands and any("at-node" in word for word in argv):
-            self.commands[argv] = IDLE
+            self.commands[argv] = replies.answer({"protocol": 1})
         return super().run(*argv, **options)
 
 
@@ -65,7 +69,8 @@ def test_on_a_cluster_that_is_well_everything_is_open(capsys):
     [
         pytest.param(
             lambda host: host.hello("n3", answer=(255, "", "root@n3: Permission denied (publickey).\n")), (),
-            "reach", "n3: root@n3: Permission denied (publickey).", "let root log in there by ssh", id="reach",
+            "reach", "n3: ssh exited with 255: root@n3: Permission denied (publickey).",
+            "let root log in there by ssh", id="reach",
         ),
         pytest.param(
             lambda host: host.hello("n3", answer=(255, "", "root@n3: Permission denied (publickey).\n")), (),
@@ -121,7 +126,7 @@ def test_a_gate_that_is_closed_says_which_why_and_what_to_do_and_nothing_is_run(
     assert "libvirt-killed: not run, since these gates are closed" in printed
     assert re.search(rf"^  {gate}: .*{re.escape(why)}.* \(.*{re.escape(remedy)}", printed, re.MULTILINE)
     assert drill_store.list_ids(host) == []
-    assert not any("strike" in argv[-1] for argv in host.ran)
+    assert not any("drill-inject" in argv[-1] for argv in host.ran)
 
 
 def test_its_own_drill_keeps_nobody_away(capsys):
@@ -134,7 +139,7 @@ def test_its_own_drill_keeps_nobody_away(capsys):
 @pytest.mark.parametrize(
     ("state", "message"), [("", "a drill"), (drill_store.STRUCK, "20261124T030000-hang"), (None, "")]
 )
-def test_a_node_tells_whether_a_drill_is_run_from_it(capsys, state, message):
+def test_a_node_tells_whether_a_drill_is_run_from_it(capsys, monkeypatch, state, message):
     host = Node()
     if state is not None:
         host.lock = lambda path, timeout: None
@@ -142,8 +147,9 @@ def test_a_node_tells_whether_a_drill_is_run_from_it(capsys, state, message):
     if state:
         drill_store.record_step(host, "20261124T030000-hang", state, DrillOrder(drill="hang", node="n2"), pid=4711)
     del host.commands[HELLO]
+    monkeypatch.setattr("sys.stdin", io.StringIO("{}"))
     assert main(list(HELLO[1:]), host) == 0
-    assert json.loads(capsys.readouterr().out)["drill"] == message
+    assert json.loads(capsys.readouterr().out)["answer"]["drill"] == message
 
 
 @pytest.mark.parametrize("option", ["--override", "--despite"])
@@ -199,7 +205,7 @@ def test_whoever_does_not_type_the_name_has_nothing_done(capsys, monkeypatch, an
     words = ["--node", "n2", "--destructive", "--override", "fencing", "--despite", "room"]
     assert main(["drill", "run", "memory-load", *words], host) == 2
     assert message in capsys.readouterr().err
-    assert not any("strike" in argv[-1] for argv in host.ran)
+    assert not any("drill-inject" in argv[-1] for argv in host.ran)
 
 
 def test_where_no_cluster_answers_nobody_is_sent_to_an_option_that_a_drill_lacks(capsys):
@@ -245,7 +251,7 @@ def test_a_dry_run_prints_the_plan_asks_nothing_and_changes_nothing(capsys):
     assert json.loads(printed.out) == {**plan, "dry_run": True}
     assert "drill d1: would be reverted" in printed.err
     assert host.files == files
-    assert not any(word in argv[-1] for argv in host.ran for word in ("strike", "undo"))
+    assert not any(word in argv[-1] for argv in host.ran for word in ("drill-inject", "drill-revert"))
 
 
 @pytest.mark.parametrize(

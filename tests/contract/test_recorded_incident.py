@@ -14,10 +14,13 @@ import pytest
 from kvmha import alert
 from kvmha.cli.main import main
 from kvmha.features.incidents import page, store, writer
+from kvmha.features.incidents.writer import Incident
 from kvmha.nodes import journals as node_journals
 from kvmha.nodes.journals import NodeClocks
+from kvmha.store.decoding import from_plain
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
+from tests import replies
 from tests.fakes import FakeHost
 
 RECORDED = Path(__file__).parent / "recorded/pacemaker-2.1.5/incident"
@@ -74,9 +77,9 @@ class Coordinator(FakeHost):
         elif "journalctl" in (argv[0], argv[-1].partition(" ")[0]):
             node = "n1" if argv[0] == "journalctl" else argv[-2]
             self.commands[argv] = "\n".join(self.read_journal(node, float(re.search(r"@([\d.]+)", str(argv))[1])))
-        elif argv[0] == "ssh" and argv[-1] == "kvmha incidents --keep":
+        elif argv[0] == "ssh" and argv[-1] == "kvmha at-node incidents-keep":
             self.given.append((argv[-2], json.loads(given)))
-            self.commands[argv] = ""
+            self.commands[argv] = replies.answer({})
         return super().run(*argv, given=given, **more)
 
     def read_journal(self, node, since):
@@ -164,7 +167,7 @@ def test_the_report_is_on_every_node_and_a_node_that_was_away_gets_it_later(sent
     assert writer.write_due_reports(host) == ()
     assert len(host.given) == 2
     back = FakeHost()
-    writer.keep_report(back, json.dumps(host.given[1][1]))
+    writer.keep_report(back, from_plain(Incident, host.given[1][1]))
     assert main(["incidents"], back) == 0
     assert capsys.readouterr().out.splitlines()[1].startswith(f"{incident.id}  2026-12-21 ")
     assert main(["incidents", incident.id[:10]], back) == 0

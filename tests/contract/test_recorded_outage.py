@@ -5,7 +5,6 @@ Pacemaker 2.1.5 and our agent, Debian 12, with the fields that ``kvmha rto`` ask
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from kvmha.policy.recovery_objectives import MeasuredRecovery
 from kvmha.store.files import OUTAGES
 from kvmha.tools import ssh
 from kvmha.tools.systemd import cluster_log
+from tests import replies
 from tests.fakes import FakeHost
 
 TEXT = (Path(__file__).parent / "recorded/pacemaker-2.1.5/outage.json").read_text()
@@ -132,9 +132,9 @@ def test_a_drill_of_another_node_is_that_drills_and_not_a_real_failure():
 
 def test_other_nodes_are_asked_and_who_is_silent_is_named():
     host = Node()
-    words = ("kvmha", "rto", "--measured")
+    words = ("kvmha", "at-node", "rto-outages")
     told = {"measured": [{"guest": "web2", "seconds": 9.8, "at": 5.0, "drill": "hang"}], "drills": [[1, 2]]}
-    host.commands[ssh.argv("n2", *words)] = json.dumps(told)
+    host.commands[ssh.argv("n2", *words)] = replies.answer(told)
     host.commands[ssh.argv("n3", *words)] = (255, "", "No route to host")
     found, silent = outage_history.gather_remote_outages(NodeAccess(host, "n1"), ["n2", "n3"])
     assert [each.guest for each in found[0].measured] == ["web2"]

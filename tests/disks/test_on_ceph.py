@@ -7,11 +7,12 @@ import uuid
 
 import pytest
 
+from kvmha.actions.pools import disk_users
 from kvmha.actions.pools.rbd_storage import RbdStorage
 from kvmha.cluster.description import stored_description
 from kvmha.features.guests import create
-from kvmha.nodes.access import NodeAccess
 from kvmha.policy.pools import READY
+from kvmha.tools.pacemaker import cib
 from tests import private_libvirt
 from tests.backups import ceph_pool
 from tests.disks.keeper import MIB, POOLS, disk_xml
@@ -36,7 +37,11 @@ def images(node, vm7, monkeypatch):
     monkeypatch.setattr(
         RbdStorage, "locate", lambda self, disk, _others, live: locate(self, disk, [disk.replace(state=READY)], live)
     )
-    monkeypatch.setattr(NodeAccess, "query_json", lambda *_args, **_more: json.loads(vm7.kvmha("pool at-node")))
+    monkeypatch.setattr(
+        disk_users.FIND_USERS,
+        "call",
+        lambda access, *_args, **_more: disk_users.find_users(access.host, cib.query_document(access.host)),
+    )
     with ceph_pool.ceph_of(node):
         start_manager(ceph_pool.CEPH)
         yield lambda: vm7.sh("rbd --id kvmha list vms").split()

@@ -79,7 +79,7 @@ SLOW_STORIES = {
 }
 """The exceptions: verbs whose real story needs a further lab, a fault or an appliance, and runs with --all."""
 
-CALLED_BY_KVMHA = ("cluster watch", "drill at-node", "image at-node", "pool at-node", "site answer", "fence power-on")
+CALLED_BY_KVMHA = ("cluster watch", "site answer", "fence power-on")
 """What nobody types: another node does in the stories above, or a service at each boot."""
 
 

@@ -207,7 +207,7 @@ def gates(drill, *words):
 def test_a_move_past_the_cluster_closes_a_gate(drill):
     cluster, guest = drill.cluster, drill.guest
     order = f"virsh -q migrate --live --bandwidth 1 {guest} qemu+tls://n3/system >/tmp/move.log 2>&1 &"
-    busy = lambda: cluster.run(TARGET, "kvmha", "drill", "at-node", "hello").out  # noqa: E731
+    busy = lambda: cluster.run(TARGET, "kvmha", "at-node", "node-readiness", given="{}").out  # noqa: E731
     assert "migration" not in gates(drill)
     cluster.run(TARGET, "sh", "-c", order)
     try:
@@ -318,7 +318,7 @@ def test_a_real_failure_is_measured_by_the_node_that_took_over(drill):
     forget_real_failures(cluster)
     before, _ = ledger(cluster, guest)
     # What happens in the minute after a drill is taken for a part of it.
-    drills = json.loads(cluster.run(RUNNER, "kvmha", "rto", "--measured").out)["drills"]
+    drills = json.loads(cluster.run(RUNNER, "kvmha", "at-node", "rto-outages", given="{}").out)["answer"]["drills"]
     cluster.wait("the last drill is over", lambda: all(end < cluster.host.wall_clock() for _start, end in drills))
     cut = cluster.host.now()
     cluster.lab.power(TARGET, "off")
@@ -389,7 +389,7 @@ for _ in $(seq 200); do
     grep -q '"state": "{state}"' {folder}/*-link-cut.json 2>/dev/null && break
     sleep 0.1
 done
-kvmha drill at-node hello
+echo {} | kvmha at-node node-readiness
 kvmha drill list >/dev/null
 kvmha drill abort
 wait

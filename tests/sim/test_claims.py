@@ -10,6 +10,7 @@ import pytest
 
 from kvmha.actions.command_frame import claims
 from kvmha.store.files import OWN_CLAIMS, TASKS
+from tests import replies
 from tests.conftest import CHECKOUT
 from tests.sim import clusters, driver, faults, invariants
 from tests.sim.guests import STOP
@@ -169,7 +170,7 @@ def test_a_drain_the_gates_and_the_status_know_of_a_claim():
     world = clusters.three_nodes()
     with held(world, "disk grow db1 vda 32M", "blockResize", node="n3"):
         assert "db1: another command works on it: disk grow" in world.kvmha("n1", "drain n2", rc=2).err
-        assert json.loads(world.kvmha("n3", "drill at-node hello", rc=0).out)["operations"] == {"db1": "disk grow"}
+        assert replies.ask(world, "n3", "node-readiness")["operations"] == {"db1": "disk grow"}
         assert "disk grow by root on n3" in world.kvmha("n1", "status").out
 
 

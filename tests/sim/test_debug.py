@@ -136,7 +136,7 @@ def urls(monkeypatch):
 def test_no_login_of_a_download_appears(urls):
     world = clusters.empty_nodes()
     shown = trace(world, f"image add https://me:{MARK}@images.invalid/win.iso?signature={MARK}")
-    assert has_call(shown, "n2", "ssh: kvmha image at-node --fetch")
+    assert has_call(shown, "n2", "ssh: kvmha at-node image-fetch")
     assert MARK in urls[0]
     assert images.has_images(images.CONTENT)(world)
 

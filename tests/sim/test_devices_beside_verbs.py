@@ -27,7 +27,7 @@ def test_copies_outlive_a_configuration_that_has_lost_their_records():
     world = with_image()
     pair.edit_cib(world, lambda root: own_properties.write(root, catalog.BLOCK, {}))
     watch(world)
-    world.kvmha("n1", "image at-node --catch-up", rc=0)
+    world.kvmha("n1", "at-node image-catch-up {}", rc=0)
     assert list(list_copies(world).values()) == [[CONTENT]] * 3
     (path,) = json.loads(world.kvmha("n2", "image list --json", rc=0).out)["unlisted"]
     assert f"kvmha image add {path}" in type_lines(world, "image list", node="n2")

@@ -117,8 +117,8 @@ def test_when_the_runner_dies_and_nobody_comes_the_nodes_revert_it_themselves():
     check_nodes_are_well(world)
     for node in world.nodes.values():
         node.part(Corosync).token = 30_000
-    fault = json.dumps({"name": "links-cut", "id": "d1", "hold_s": 1.0})
-    assert world.run("n2", "kvmha", "drill", "at-node", "strike", "--node", "n2", fault).rc == 0
+    fault = {"name": "links-cut", "id": "d1", "hold_s": 1.0}
+    assert world.run("n2", "kvmha", "at-node", "drill-inject", json.dumps({"node": "n2", "fault": fault})).rc == 0
     assert world.wait_until(lambda: is_cut_off(world), 5)
     check_nodes_are_well(world)
     assert "fences" not in world.story(1000)

@@ -22,25 +22,18 @@ CHANGE_NO_CLUSTER = {
     "guest bridges", "guest nic list",
     "guest console", "guest load", "guest log", "host check", "incidents", "install-agents", "lab", "log", "metrics",
     "pool list", "preflight", "quorum", "replay", "rto", "site status", "status", "update plan", "update status",
-    "snapshot list", "tasks", "whatif", "drill at-node hello", "drill at-node watch", "drill at-node ready",
-    "drill at-node hunted", "image list",
+    "snapshot list", "tasks", "whatif", "image list",
 }  # fmt: skip
 """They read, or write files for people on one machine."""
 
-STEPS_OF_OTHERS = {
-    "pool at-node", "site answer", "fence power-on", "drill at-node strike", "drill at-node undo", "image at-node",
-    "drill at-node guard-power",
-}  # fmt: skip
+STEPS_OF_OTHERS = {"site answer", "fence power-on"}
 """Other verbs and services call them, and they run in the cases of those."""
-
-FAULTS = {"drill at-node hunt", "drill at-node load"}
-"""They are a drill's fault themselves: one kills an agent, and one takes memory or sends packets."""
 
 WITHOUT_FRAME = {
     "alerts --tell": "it only sends messages, every few minutes",
     "cluster facts --publish": "it only tells the other nodes what this one has",
     "cluster watch": "a run that only publishes what it sees leaves no task; see test_tasks_of_timers.py",
-    "drill at-node guard": "it ends the fault of a drill, whose own task tells that its runner has died",
+    "at-node drill-guard-runner": "it ends the fault of a drill, whose own task tells that its runner has died",
     "fence prove": "it only asks the devices, and records their answers; with --power-cycle it is a drill, with a task",
 }
 """The cases that leave no task, by the beginning of their command, with the reason."""
@@ -68,7 +61,7 @@ def begins(line, words):
 
 def test_each_verb_is_in_the_driver_or_has_a_reason():
     verbs = list_all_verbs()
-    listed = CHANGE_NO_CLUSTER | STEPS_OF_OTHERS | FAULTS
+    listed = CHANGE_NO_CLUSTER | STEPS_OF_OTHERS
     driven = {verb for verb in verbs for case in find_cases() if begins(case.line, verb)}
     excused = {verb for verb in verbs for words in listed if begins(verb, words)}
     assert not verbs - driven - excused, "add a Case to tests/sim/verbs"

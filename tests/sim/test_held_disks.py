@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from kvmha.actions.pools import held_disks
@@ -133,7 +135,7 @@ def test_another_node_changes_the_disks_of_a_running_guest():
 @pytest.mark.parametrize("options", ["", "--dry-run"])
 def test_a_disk_that_another_node_holds_is_refused_by_that_name(options):
     world = stopped()
-    holder = world.start("n1", "kvmha", "drbd", "promote", VDB, "--hold")
+    holder = world.start("n1", "kvmha", "at-node", "drbd-lease", json.dumps({"name": VDB}))
     world.wait_until(lambda: holder.out.data, 60)
     assert f"{VDB}: is Primary on n1" in world.kvmha("n2", f"{RESTORE} {options}", rc=2).err
     world.sleep(held_disks.LEASE_S + 5)

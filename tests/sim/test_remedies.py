@@ -162,7 +162,7 @@ def test_a_start_without_the_others_waits_for_the_revert_of_a_lost_drill():
 
     faults.inject(world, faults.QUORUM, node)
     world.settle()
-    node.spawn(["kvmha", "drill", "at-node", "guard"], play=try_to_revert)
+    node.spawn(["kvmha", "at-node", "drill-guard-runner", "{}"], play=try_to_revert)
     world.sleep(1)
     remedies.type_first(world, "n3", "nodes")
     assert invariants.find_places(world) == {"web1": "n3", "db1": "n3"}

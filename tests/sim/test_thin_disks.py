@@ -12,6 +12,7 @@ from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.features.backup import backup_job
 from kvmha.policy.units import GIB, MIB
 from kvmha.storage import copier
+from tests import replies
 from tests.sim import clusters, invariants
 from tests.sim.guests import MARK, REWIND, STOP
 from tests.sim.moments import held, held_at_call
@@ -131,8 +132,7 @@ def test_the_blocks_of_a_volume_that_is_not_attached_prove_nothing():
 
 
 def used(world):
-    done = world.kvmha("n1", f"pool at-node --used /dev/drbd100 {SIZE}", rc=0)
-    return None if done.out == "null\n" else done.out
+    return replies.ask(world, "n1", "pool-used-parts", path="/dev/drbd100", size=SIZE)["parts"]
 
 
 # ------------------------------------------------------------ restores and moves

@@ -6,10 +6,19 @@ import copy
 
 import pytest
 
-from kvmha.errors import UNCHANGED, ObjectionsError, UserError, describe_error, no_such
+from kvmha.errors import UNCHANGED, ObjectionsError, UserError, describe_error, no_such, without_unchanged
 from kvmha.host import CommandError
-from kvmha.nodes import relayed_messages
-from kvmha.remedy import about, advise, join, remedies_of, subject_of, with_remedy, with_subject, without_subject
+from kvmha.remedy import (
+    about,
+    advise,
+    join,
+    parse_subject,
+    remedies_of,
+    subject_of,
+    with_remedy,
+    with_subject,
+    without_subject,
+)
 
 STOP = advise("kvmha guest stop web1", "stops it")
 
@@ -33,7 +42,7 @@ def test_an_error_has_fields():
         UserError(about("web1", "fails"), "x"),
         describe_error(UserError(about("web1", "fails"), "x")),
         CommandError(("web1:",), "fails (x)"),
-        relayed_messages.parse_error("kvmha: web1: fails (x)"),
+        parse_subject("web1: fails (x)"),
     ],
 )
 def test_a_subject_is_named_once(message):
@@ -46,7 +55,7 @@ def test_a_text_that_only_looks_so_has_no_subject():
     assert without_subject("web1", "web1: fails") == "web1: fails"
     assert subject_of("n1: " + about("web1", "fails")) == ""
     assert subject_of(str(no_such("node", "n9", ["n1"]))) == ""
-    assert subject_of(relayed_messages.parse("no quorum")) == ""
+    assert subject_of(parse_subject("no quorum")) == ""
 
 
 def test_the_problem_of_a_command_lacks_its_program():
@@ -72,5 +81,5 @@ def test_an_error_says_whether_something_was_changed(error, before, after):
 
 
 def test_the_word_of_another_node_that_nothing_was_changed_can_be_taken_back():
-    text = relayed_messages.without_unchanged("web1: ssh exited with 2: is running; nothing was changed")
+    text = without_unchanged("web1: ssh exited with 2: is running; nothing was changed")
     assert (text, subject_of(text)) == ("web1: ssh exited with 2: is running", "web1")

@@ -74,7 +74,14 @@ MAY_IMPORT["resources"] -= {name for name in MAY_IMPORT if name.startswith("clus
 # By feature, the modules of others that it may import: each is the way into a verb, or has its arguments.
 USES_VERBS = {
     "guests": {"adopt.adopt_plan", "adopt.adopt_steps", "adopt.adopt_parameters", "adopt.adopt_utilization"},
-    "update": {"migration.drain", "migration.migrate", "migration.context", "migration.supervision", "drill.orphaned"},
+    "update": {
+        "migration.drain",
+        "migration.migrate",
+        "migration.context",
+        "migration.supervision",
+        "drill.orphaned",
+        "drill.fence_proof",
+    },
     "reconcile": {
         "migration.balance",
         "migration.context",
@@ -389,7 +396,7 @@ def calls(tree: ast.Module) -> set[str]:
 WORK = {
     *(f"host.{name}" for name in ("run", "run_interactive", "start", "start_streaming", "kill", "sleep", "poll")),
     *(f"host.{name}" for name in ("write", "rewrite", "remove", "rename", "lock")),
-    *(f"access.{name}" for name in ("run", "run_interactive", "query_json", "follow")),
+    *(f"access.{name}" for name in ("run", "run_interactive", "follow")),
     "cib.apply_edit",
 }
 

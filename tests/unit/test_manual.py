@@ -251,7 +251,6 @@ def test_a_verb_is_shown_with_its_options_and_exit_codes():
     assert dict(status.exit_codes)["0"] == "all is well"
     assert "Exit code" not in status.text
     assert isinstance(verb_pages.commands("drill")[0], verb_pages.Command)
-    assert not [each.name for each in verb_pages.commands("drill") if "at-node" in each.name]
 
 
 def test_outputs_of_a_page_are_compared_line_by_line():

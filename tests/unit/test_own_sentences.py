@@ -1,7 +1,7 @@
 """No code looks for words in a message of kvmha: whoever rewords the message would not know.
 
 Within a process a value says it. Where only text arrives, as in an exit reason, writer and reader share a constant.
-Nor does code cut a subject off a message: ``kvmha.remedy.about`` makes it a value, and ``relayed_messages`` reads text.
+Nor does code cut a subject off a message: ``kvmha.remedy.about`` makes it a value, and ``parse_subject`` reads text.
 """
 
 from __future__ import annotations
@@ -42,9 +42,10 @@ IN_WORDS = re.compile(r"(message|said|sentence|remark)\.split\(\)$")
 
 NAME = re.compile(r"(name|guest|node|resource|subject)$")
 
-RELAYED = "nodes/relayed_messages.py"
-
 OTHER_CUTS = {
+    ("cli/guest.py", "guest.remark.startswith(guest.name)"): "an exit reason",
+    ("errors.py", "UNCHANGED in text"): "a quoted error",
+    ("remedy.py", "text.partition(': ')"): "an exit reason, or an error of the other site",
     ("features/site/last_changes.py", "line.startswith(f'{self._guest}: {SHUTTING_DOWN}')"): "a line of the other site",
     ("policy/run_state.py", "remark.partition(' ')"): "an exit reason",
     ("storage/disk_probe.py", "text.rpartition(': ')"): "qemu-io's",
@@ -119,7 +120,7 @@ def test_only_the_words_of_other_programs_are_searched(found):
 
 
 def test_only_text_from_beyond_a_border_is_cut(found):
-    assert {(path, call) for path, call in found[list_cuts] if path != RELAYED} == set(OTHER_CUTS)
+    assert found[list_cuts] == set(OTHER_CUTS)
 
 
 def test_errors_have_their_subject_as_a_value(found):

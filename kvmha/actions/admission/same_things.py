@@ -3,23 +3,22 @@
 from __future__ import annotations
 
 import functools
-import json
 from collections.abc import Collection, Iterator, Mapping
 
+from kvmha.actions.admission import definition
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.secret_files import read_guest_secrets
+from kvmha.errors import UserError
 from kvmha.host import CommandTimeout, Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call, OldNodeError
 from kvmha.policy import disk_places
-from kvmha.record import Record, plain
+from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.storage.places import read_places
-from kvmha.store.decoding import from_plain
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
-
-QUESTION = ("kvmha", "cluster", "facts", "--of-definition")
 
 TIMEOUT_S = 20.0
 
@@ -31,9 +30,18 @@ class DisksAndSecrets(Record):
     secrets: Mapping[str, str] = {}
 
 
-def format_answer(host: Host, xml: str) -> str:
-    """Return this node's answer to QUESTION. Raises DomainXmlError."""
-    return json.dumps(plain(_read_disks_and_secrets(host, xml)))
+class DefinitionText(Record):
+    """A guest's definition, without its passwords."""
+
+    xml: str
+
+
+READ_DISKS_AND_SECRETS = Call("guest-disks-and-secrets", DefinitionText, DisksAndSecrets)
+
+
+@READ_DISKS_AND_SECRETS.answered_by
+def _answer(host: Host, request: DefinitionText) -> DisksAndSecrets:
+    return _read_disks_and_secrets(host, definition.parse(request.xml, "the request").xml)
 
 
 def _read_disks_and_secrets(host: Host, xml: str) -> DisksAndSecrets:
@@ -96,13 +104,11 @@ def find_objections(
 
 
 def _query_nodes(access: NodeAccess, nodes: list[str], xml: str) -> dict[str, DisksAndSecrets]:
-    """Return the answers of those nodes that give one."""
-
-    def query(node: str) -> DisksAndSecrets:
-        return from_plain(
-            DisksAndSecrets, json.loads(access.host_of(node).run(*QUESTION, given=xml, timeout=TIMEOUT_S).out)
-        )
-
+    """Return the answers of those nodes that give one. Raises UserError for a node that is to be upgraded."""
+    query = functools.partial(READ_DISKS_AND_SECRETS.call, access, request=DefinitionText(xml=xml), timeout=TIMEOUT_S)
     calls = [functools.partial(query, node) for node in nodes]
     answers = access.host.call_in_parallel(calls, what="kvmha", timeout=TIMEOUT_S + 1.0) if calls else []
+    for answer in answers:
+        if isinstance(answer, OldNodeError):
+            raise UserError(str(answer))
     return {node: answer for node, answer in zip(nodes, answers) if isinstance(answer, DisksAndSecrets)}

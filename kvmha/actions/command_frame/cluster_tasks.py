@@ -10,15 +10,15 @@ from kvmha.actions.command_frame import claims, tasks, unfinished
 from kvmha.actions.command_frame.tasks import Task
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.nodes.calls import Call
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy.claims import Claim
 from kvmha.policy.unfinished_work import UnfinishedWork
 from kvmha.record import Record
 from kvmha.remedy import advise, join
-from kvmha.store.decoding import from_plain
 
 
 class TaskList(Record):
@@ -29,6 +29,21 @@ class TaskList(Record):
     """Why a node could not be asked, by its name. Of its tasks only those are known that have a claim."""
     unfinished: tuple[UnfinishedWork, ...] = ()
     """What interrupted commands have left, however long ago, and whether their nodes answer or not."""
+
+
+class TaskFilter(Record):
+    """Which tasks are wanted, as in ``gather``."""
+
+    guest: str
+    limit: int
+
+
+LIST_TASKS = Call("tasks-list", TaskFilter, TaskList)
+
+
+@LIST_TASKS.answered_by
+def _answer(host: Host, request: TaskFilter) -> TaskList:
+    return list_own(NodeAccess(host), request.guest, request.limit)
 
 
 def list_own(access: NodeAccess, guest: str, limit: int) -> TaskList:
@@ -71,10 +86,9 @@ def _list_other_nodes(access: NodeAccess) -> list[str]:
 
 
 def _query(access: NodeAccess, node: str, guest: str, limit: int) -> TaskList:
-    words = ("kvmha", "tasks", "--here", "--json", f"--limit={limit}", *([f"--guest={guest}"] if guest else ()))
     try:
-        answer = from_plain(TaskList, access.query_json(node, *words, timeout=LOGIN_TIMEOUT_S))
-    except (CommandError, ValueError) as error:
+        answer = LIST_TASKS.call(access, node, TaskFilter(guest=guest, limit=limit), timeout=LOGIN_TIMEOUT_S)
+    except CommandError as error:
         return TaskList(tasks=(), unreached={node: str(error)})
     return answer.replace(unfinished=tuple(_name_node(work, node) for work in answer.unfinished))
 

@@ -23,10 +23,10 @@ from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame import progress, tasks, unfinished
 from kvmha.actions.command_frame.claims import Claimant
 from kvmha.actions.command_frame.tasks import TaskResult
-from kvmha.errors import UNCHANGED, UserError, advise_again
+from kvmha.errors import UNCHANGED, UserError, advise_again, says_unchanged, without_unchanged
 from kvmha.host import CommandError, Host
 from kvmha.host.interruption import InterruptibleByDefault
-from kvmha.nodes import lock, relayed_messages
+from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.claims import CHANGE, DRAIN, STOP, Claim, ClaimKind
 from kvmha.policy.secret_names import hide_addresses, hide_logins
@@ -237,9 +237,9 @@ class Operation:
         except (UserError, CommandError, OSError) as error:
             if isinstance(error, UserError):
                 error.is_unchanged = not self.has_changed
-                error.says_unchanged |= relayed_messages.says_unchanged(error.problem)
+                error.says_unchanged |= says_unchanged(error.problem)
             if self.has_changed and not isinstance(error, (UnfinishedError, BrokenPipeError)):
-                reason = relayed_messages.without_unchanged(_describe(error))
+                reason = without_unchanged(_describe(error))
                 raise UnfinishedError(with_remedy(reason + f"\n{subject} is unfinished", self.remedy)) from None
             raise
         finally:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Iterable
 
+from kvmha import decision_journal
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_config.guest_store import query_cluster
@@ -13,8 +13,11 @@ from kvmha.actions.images import catalog, inventory, node_copies, own_copies
 from kvmha.actions.images.catalog import Image
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
+from kvmha.nodes import calls
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call, CallError, Nothing
 from kvmha.nodes.lock import HeldError
+from kvmha.remedy import join
 from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Document, own_properties
@@ -23,6 +26,9 @@ from kvmha.tools.systemd import background, systemctl
 UNIT = "kvmha-images"
 RETRY = "5min"
 TIMEOUT_S = 30.0
+
+CATCH_UP = Call("image-catch-up", Nothing, Nothing)
+TIDY_UP = Call("image-tidy", Nothing, Nothing)
 
 
 def start_if_due(host: Host, live: Document, here: str) -> bool:
@@ -34,7 +40,7 @@ def start_if_due(host: Host, live: Document, here: str) -> bool:
     has_leftovers = _list_removed(host, live, here) or any(own_copies.is_free(host, name) for name in drafts)
     if has_leftovers or _list_lacking(host, live):
         settings = ("Restart=on-failure", f"RestartSec={RETRY}", f"Nice={background.NICENESS}")
-        words = (*(f"--property={setting}" for setting in settings), *node_copies.AT_NODE, "--catch-up")
+        words = (*(f"--property={setting}" for setting in settings), *CATCH_UP.format_command(Nothing()))
         done = host.run(*systemctl.transient_argv(UNIT, *words), timeout=TIMEOUT_S, ok=None)
         # One that is there already reads the list again before it ends.
         if done.rc and "already" not in done.err:
@@ -62,9 +68,17 @@ def catch_up(host: Host, say: Say) -> list[str]:
             errors.append(str(error))
 
 
-def fetch_image(host: Host, name: str, holders: Iterable[str]) -> None:
-    """Fetch one image from one of these nodes. Raises UserError."""
-    node_copies.fetch(_access(host), catalog.find(query_cluster(host).records, name), holders)
+@CATCH_UP.answered_by
+def _answer_catch_up(host: Host, _request: Nothing) -> Nothing:
+    if errors := catch_up(host, calls.say):
+        raise CallError(join("\n", errors))
+    return Nothing()
+
+
+@TIDY_UP.answered_by
+def _answer_tidy_up(host: Host, _request: Nothing) -> Nothing:
+    tidy_up(host, functools.partial(decision_journal.log_warning, event="image"))
+    return Nothing()
 
 
 def tidy_up(host: Host, say: Say) -> None:

@@ -4,27 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import json
 from collections.abc import Collection, Iterable, Mapping
 
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
-from kvmha.actions.guest_config.guest_store import GuestStore
+from kvmha.actions.guest_config.guest_store import GuestStore, query_cluster
 from kvmha.actions.images import catalog, own_copies, sources
 from kvmha.actions.images.catalog import Image
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER
 from kvmha.errors import UserError
-from kvmha.host import Completed, Host
-from kvmha.nodes import relayed_messages
+from kvmha.host import CommandFailed, Host
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
-from kvmha.store.decoding import from_plain
 from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker.cib import Cib
-
-AT_NODE = ("kvmha", "image", "at-node")
 
 ASK_TIMEOUT_S = 60.0
 COPY_TIMEOUT_S = 6 * 3600.0
@@ -53,6 +49,29 @@ class NodeImages(Record):
     def lacks(self, image: Image) -> bool:
         """Tell whether it needs a copy, or may."""
         return self.has_libvirt and not self.has(image)
+
+
+class FetchRequest(Record):
+    """An image, and the nodes that have it."""
+
+    name: str
+    holders: tuple[str, ...]
+
+
+LIST_IMAGES = Call("image-list", Nothing, NodeImages)
+FETCH_IMAGE = Call("image-fetch", FetchRequest, Nothing)
+
+
+@LIST_IMAGES.answered_by
+def _answer_list(host: Host, _request: Nothing) -> NodeImages:
+    return read_own(host, query_cluster(host).records)
+
+
+@FETCH_IMAGE.answered_by
+def _answer_fetch(host: Host, request: FetchRequest) -> Nothing:
+    access = NodeAccess(host, safety.own_node(host, safety.query_status(host)))
+    fetch(access, catalog.find(query_cluster(host).records, request.name), request.holders)
+    return Nothing()
 
 
 def read_own(host: Host, live: Cib) -> NodeImages:
@@ -89,23 +108,21 @@ def query(access: NodeAccess, live: Cib, nodes: Iterable[str]) -> dict[str, Node
     def query_node(node: str) -> NodeImages:
         if node == access.here:
             return read_own(access.host, live)
-        done = access.run(node, *AT_NODE, timeout=ASK_TIMEOUT_S, ok=None)
-        return NodeImages(error=_explain(done)) if done.rc else from_plain(NodeImages, json.loads(done.out))
+        return LIST_IMAGES.call(access, node, Nothing(), timeout=ASK_TIMEOUT_S)
 
     names = tuple(nodes)
     calls = [functools.partial(query_node, node) for node in names]
     answers = access.host.call_in_parallel(calls, what="kvmha image", timeout=ASK_TIMEOUT_S + 2.0)
     return {
-        node: answer if isinstance(answer, NodeImages) else NodeImages(error=str(answer))
+        node: answer if isinstance(answer, NodeImages) else NodeImages(error=_explain(answer))
         for node, answer in zip(names, answers)
     }
 
 
-def _explain(done: Completed) -> str:
-    reason = relayed_messages.parse_error(done.err.strip().rpartition("\n")[2]) or f"exit code {done.rc}"
-    if done.rc == UNREACHED:
-        return with_remedy(reason, "let root log in there by ssh")
-    return reason
+def _explain(error: object) -> str:
+    if isinstance(error, CommandFailed) and error.done.rc == UNREACHED:
+        return with_remedy(error.done.err.strip().rpartition("\n")[2], "let root log in there by ssh")
+    return str(error)
 
 
 def fetch(access: NodeAccess, image: Image, holders: Iterable[str], say: Say = say_nothing) -> None:
@@ -134,16 +151,16 @@ def fetch(access: NodeAccess, image: Image, holders: Iterable[str], say: Say = s
 def spread(access: NodeAccess, image: Image, nodes: Collection[str], holders: Collection[str]) -> dict[str, str]:
     """Have these nodes fetch an image at the same time; return why, for each that has not."""
 
-    def fetch_on(node: str) -> str:
+    def fetch_on(node: str) -> None:
         if node == access.here:
             fetch(access, image, holders)
-            return ""
-        done = access.run(node, *AT_NODE, "--fetch", image.name, *holders, timeout=COPY_TIMEOUT_S, ok=None)
-        return _explain(done) if done.rc else ""
+        else:
+            request = FetchRequest(name=image.name, holders=tuple(holders))
+            FETCH_IMAGE.call(access, node, request, timeout=COPY_TIMEOUT_S)
 
     calls = [functools.partial(fetch_on, node) for node in nodes]
     answers = access.host.call_in_parallel(calls, what="kvmha image", timeout=COPY_TIMEOUT_S + 2.0) if calls else []
-    return {node: without_subject(image.name, answer) for node, answer in zip(nodes, answers) if answer}
+    return {node: without_subject(image.name, _explain(answer)) for node, answer in zip(nodes, answers) if answer}
 
 
 def provide(store: GuestStore, name: str, kind: str, *, option: str, nodes: Collection[str] = ()) -> Image:

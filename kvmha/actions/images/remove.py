@@ -8,9 +8,11 @@ from kvmha.actions.admission import safety
 from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests
 from kvmha.actions.images import catalog, inventory, node_copies
 from kvmha.actions.images.add import ImageChange
+from kvmha.actions.images.catch_up import TIDY_UP
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Nothing
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element
@@ -41,7 +43,7 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
             safety.confirm_majority(host)
             for node in (node for node in answers if node not in unknown):
                 try:
-                    access.run(node, *node_copies.AT_NODE, "--tidy", timeout=node_copies.ASK_TIMEOUT_S)
+                    TIDY_UP.call(access, node, Nothing(), timeout=node_copies.ASK_TIMEOUT_S)
                 except CommandError as error:
                     options.warn(f"{name}: removed, but {node} will delete its copy only later: {error}")
         return ImageChange(image=listed, result="removed")

@@ -12,14 +12,15 @@ from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, KEPT, definition_path
 from kvmha.cluster.state import steady_clock
 from kvmha.host import CommandError, Host
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy import pool_users
 from kvmha.policy.guest_claims import STANDS_ON, WRITES, Claim
 from kvmha.policy.pool_users import DiskUsers, NodeUsers
 from kvmha.policy.pools import KEPT_S, PoolDisk
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.storage.exclusive_use import read_claims, with_aliases
-from kvmha.store.decoding import from_plain
 from kvmha.tools.domain.disks import Disk
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Document, guest_definitions, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.qemu import qemu_img, qemu_process
@@ -30,7 +31,12 @@ STORAGE_TIMEOUT_S = 30.0
 
 NODE_TIMEOUT_S = 90.0
 
-AT_NODE = ("kvmha", "pool", "at-node")
+FIND_USERS = Call("pool-users", Nothing, NodeUsers)
+
+
+@FIND_USERS.answered_by
+def _answer(host: Host, _request: Nothing) -> NodeUsers:
+    return find_users(host, cib.query_document(host))
 
 
 def query_users(pools: ClusterPools, document: Document) -> DiskUsers:
@@ -41,7 +47,7 @@ def query_users(pools: ClusterPools, document: Document) -> DiskUsers:
     def query(node: str) -> NodeUsers:
         if node == access.here:
             return find_users(host, document)
-        return from_plain(NodeUsers, access.query_json(node, *AT_NODE, timeout=NODE_TIMEOUT_S))
+        return FIND_USERS.call(access, node, Nothing(), timeout=NODE_TIMEOUT_S)
 
     nodes = sorted({access.here, *(node.name for node in pools.status.nodes if not node.is_guest)})
     calls = [functools.partial(query, node) for node in nodes]

@@ -15,8 +15,10 @@ from kvmha import DRBD_MAJOR, HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX, running_
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, advise_again
 from kvmha.host import CommandError, Host, ending_with_us
-from kvmha.nodes import relayed_messages
+from kvmha.host.interruption import Interruptible
+from kvmha.nodes import calls
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.nodes.calls import Call, Named, Nothing
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.replica import Replica
 from kvmha.remedy import about, advise
@@ -41,7 +43,8 @@ WATCH_INTERVAL_S = 5.0
 GRANTED = "lease: "
 """What the line begins with by which a node names the file of a lease."""
 
-STEP = ("kvmha", "drbd", "promote")
+LEASE = Call("drbd-lease", Named, Nothing)
+RELEASE = Call("drbd-release", Named, Nothing)
 
 
 def choose_held(host: Host, resources: Iterable[str]) -> list[str]:
@@ -151,7 +154,7 @@ def demote_unused(host: Host, resource: str, node: str) -> None:
         if node == access.here:
             held_role.HeldRole(host, resource).release()
         else:
-            access.run(node, *STEP, resource, "--release", timeout=LOGIN_TIMEOUT_S + held_role.LIMIT)
+            RELEASE.call(access, node, Named(name=resource), timeout=LOGIN_TIMEOUT_S + held_role.LIMIT)
 
 
 # ------------------------------------------------------------------- by their paths
@@ -203,15 +206,17 @@ def _lease(access: NodeAccess, node: str, resource: str) -> Iterator[str]:
     """Have another node hold a resource, and give the file of the lease there."""
     host = access.host
     code = None
-    pid, fd = host.start_streaming(*ending_with_us(), *access.argv(node, *STEP, resource, "--hold"))
+    request = Named(name=resource)
+    argv = access.argv(node, *LEASE.choose_command(access, node, request))
+    pid, fd = host.start_streaming(*ending_with_us(), *argv, given=calls.format_request(request))
     try:
         with open(fd, encoding="utf-8", errors="replace") as output:
             last = "no answer"
             while not (line := output.readline()).startswith(GRANTED):
                 if not line:
-                    raise CommandError(
-                        (f"{node}:",), f"cannot make {resource} Primary: {relayed_messages.parse_error(last)}"
-                    )
+                    reply = calls.parse_reply(last)
+                    reason = reply.error.message if reply is not None and reply.error else last
+                    raise CommandError((f"{node}:",), f"cannot make {resource} Primary: {reason}")
                 last = line.strip() or last
             path = line.removeprefix(GRANTED).strip()
             try:
@@ -225,13 +230,20 @@ def _lease(access: NodeAccess, node: str, resource: str) -> Iterator[str]:
             host.end(pid)
 
 
-def serve_lease(host: Host, resource: str, say: Callable[[str], None]) -> None:
-    """Hold a resource until the file of its lease is removed or no longer touched, or ``say`` fails. Raises as hold."""
-    path = f"{held_role.lock_path(resource)}-{os.getpid()}"
-    with hold(host, [resource]):
+@RELEASE.answered_by
+def _answer_release(host: Host, resource: Named) -> Nothing:
+    held_role.HeldRole(host, resource.name).release()
+    return Nothing()
+
+
+@LEASE.answered_by
+def _serve_lease(host: Host, resource: Named) -> Nothing:
+    """Hold a resource until the file of its lease is removed or no longer touched, or the caller has gone."""
+    path = f"{held_role.lock_path(resource.name)}-{os.getpid()}"
+    with Interruptible(), hold(host, [resource.name]):
         host.write(path, "")
         try:
-            say(f"{GRANTED}{path}")
+            calls.say(f"{GRANTED}{path}")
             stamp = 0.0
             renewed_at = host.now()
             with contextlib.suppress(FileNotFoundError):
@@ -239,7 +251,8 @@ def serve_lease(host: Host, resource: str, say: Callable[[str], None]) -> None:
                     if stamp != (stamp := host.changed_at(path)):
                         renewed_at = host.now()
                     # Only a write shows that the caller was killed.
-                    say("")
+                    calls.say("")
                     host.sleep(POLL_S)
         finally:
             host.remove(path)
+    return Nothing()

@@ -4,15 +4,36 @@ from __future__ import annotations
 
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call
 from kvmha.policy import byte_ranges
 from kvmha.policy.byte_ranges import Ranges
+from kvmha.record import Record
 from kvmha.storage import thin_blocks
 from kvmha.tools.block import lvm
 
-AT_NODE = ("kvmha", "pool", "at-node", "--used")
-
 MOST_PARTS = 100_000
 """Neighbours are joined, so that the answer is shorter than a command's output may be."""
+
+
+class DeviceSize(Record):
+    """The first bytes of a device."""
+
+    path: str
+    size: int
+
+
+class UsedParts(Record):
+    """The start and the length of each part; None if they are not known."""
+
+    parts: tuple[tuple[int, int], ...] | None
+
+
+USED_PARTS = Call("pool-used-parts", DeviceSize, UsedParts)
+
+
+@USED_PARTS.answered_by
+def _answer(host: Host, request: DeviceSize) -> UsedParts:
+    return UsedParts(parts=query_here(host, request.path, request.size))
 
 
 def query_here(host: Host, path: str, size: int) -> Ranges | None:
@@ -30,7 +51,6 @@ def query(access: NodeAccess, node: str, path: str, size: int) -> Ranges | None:
     if node == access.here:
         return query_here(access.host, path, size)
     try:
-        parts = access.query_json(node, *AT_NODE, path, str(size), timeout=2 * lvm.DELTA_TIMEOUT_S)
+        return USED_PARTS.call(access, node, DeviceSize(path=path, size=size), timeout=2 * lvm.DELTA_TIMEOUT_S).parts
     except CommandError:
         return None
-    return None if parts is None else tuple((start, length) for start, length in parts)

@@ -6,7 +6,6 @@ exit code of ``drbdadm disconnect`` other than 0 does not tell whether it has: t
 
 from __future__ import annotations
 
-import json
 import shlex
 from collections.abc import Callable, Iterable
 
@@ -15,7 +14,9 @@ from kvmha.actions.replication import replica_query, resync
 from kvmha.actions.replication.resync import OnProgress, ResyncEnd
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, Host
+from kvmha.nodes import calls
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call
 from kvmha.policy import split_brain
 from kvmha.policy.formats import format_list
 from kvmha.policy.replica import CONNECTED, STANDALONE
@@ -24,7 +25,6 @@ from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.resources.drbd import peer_data_store, split_brain_mark
 from kvmha.resources.drbd.local_replica import LocalReplica
-from kvmha.store.decoding import from_plain
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 
@@ -48,10 +48,29 @@ class OpenCommand(Record):
     command: str
 
 
+class HealRequest(Record):
+    """One node's part of ``Discard``."""
+
+    resource: str
+    victim: str
+    is_whole: bool
+
+
 class PeerResult(Record):
-    """What is read of another node's ``kvmha drbd heal --here --json``."""
+    """What that part leaves to a person."""
 
     open_commands: tuple[OpenCommand, ...]
+
+
+HEAL = Call("drbd-heal", HealRequest, PeerResult)
+
+
+@HEAL.answered_by
+def _answer(host: Host, request: HealRequest) -> PeerResult:
+    local, replicas = gather_replicas(host, request.resource, is_local_only=True, warn=calls.say)
+    discard = Discard(local, replicas, request.victim, is_whole=request.is_whole, is_local_only=True, report=calls.say)
+    discard.carry_out(is_dry_run=False)
+    return PeerResult(open_commands=tuple(discard.open_commands))
 
 
 def gather_replicas(
@@ -147,12 +166,9 @@ class Discard:
         nodes = [self._local.node] if self._is_local_only else self._replicas
         return sorted(nodes, key=lambda node: node == self.victim)
 
-    def _peer_words(self) -> tuple[str, ...]:
-        options = ("--discard", self.victim, "--here", "--confirm", self.resource)
-        return ("kvmha", "drbd", "heal", self.resource, *options, *(("--whole",) if self.is_whole else ()))
-
     def _report_missing_nodes(self, request: str) -> None:
-        command = shlex.join(self._peer_words())
+        options = ("--discard", self.victim, "--here", "--confirm", self.resource, *["--whole"] * self.is_whole)
+        command = shlex.join(("kvmha", "drbd", "heal", self.resource, *options))
         self.open_commands += [OpenCommand(node=node, command=command) for node in self.missing_nodes]
         if self.missing_nodes:
             self._report(f"{request} on {format_list(self.missing_nodes)} as well: {command}")
@@ -204,10 +220,10 @@ class Discard:
 
     def _run_on_peer(self, node: str) -> bool:
         """Have another node do its part, and tell whether it has."""
+        request = HealRequest(resource=self.resource, victim=self.victim, is_whole=self.is_whole)
         try:
-            done = self._access.run(node, *self._peer_words(), "--json", timeout=REMOTE_TIMEOUT_S)
-            result = from_plain(PeerResult, json.loads(done.out))
-        except (CommandError, ValueError) as error:
+            result = HEAL.call(self._access, node, request, timeout=REMOTE_TIMEOUT_S)
+        except CommandError as error:
             self._report(f"{node}: {error}")
             return False
         self._report_part(node)

@@ -18,12 +18,14 @@ from kvmha.actions.pools.drbd_storage import is_in_step
 from kvmha.cluster.description.pool_resources import drbd_resource
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import byte_ranges
 from kvmha.policy.byte_ranges import Ranges
 from kvmha.policy.pools import PoolDisk
 from kvmha.policy.replica_comparison import ReplicaComparison
 from kvmha.policy.units import KIB, MIB
+from kvmha.record import Record
 from kvmha.storage import page_sums
 from kvmha.storage.page_sums import DIGITS, PAGE
 from kvmha.tools import drbd
@@ -31,11 +33,9 @@ from kvmha.tools import drbd
 Pages = dict[int, tuple[str, ...]]
 """By its offset, the sum of a page on each node."""
 
-AT_NODE = ("kvmha", "pool", "at-node", "--sums")
-
 BATCH = 256 * MIB
 BATCH_PARTS = 2000
-"""The most that one call reads: its parts are one argument, and its sums one answer."""
+"""The most that one call reads: its sums are one answer."""
 
 TIMEOUT_S = 1800.0
 
@@ -43,6 +43,27 @@ REWRITE_S = 40.0
 """Seconds in which a guest writes a page again that it has changed in flight; Linux takes 35 by default."""
 
 MOST_UNCONFIRMED = BATCH // PAGE
+
+
+class DeviceParts(Record):
+    """The start and the length of some parts of a device."""
+
+    path: str
+    parts: tuple[tuple[int, int], ...]
+
+
+class PageSums(Record):
+    """The sums of their pages, one after the other."""
+
+    text: str
+
+
+READ_SUMS = Call("drbd-sums", DeviceParts, PageSums)
+
+
+@READ_SUMS.answered_by
+def _answer(host: Host, request: DeviceParts) -> PageSums:
+    return PageSums(text=page_sums.read(host, request.path, request.parts))
 
 
 def compare(host: Host, disk: PoolDisk, size: int, on_progress: Callable[[int, int], None]) -> ReplicaComparison:
@@ -121,11 +142,11 @@ class _Replicas:
         return [sums for offset, sums in pages.items() if again.get(offset) == sums]
 
     def _read_sums(self, node: str, batch: Ranges) -> str:
-        parts = ",".join(f"{start}+{length}" for start, length in batch)
+        request = DeviceParts(path=self._path, parts=batch)
         try:
-            sums = self._access.run(node, *AT_NODE, self._path, parts, timeout=TIMEOUT_S).out.strip()
+            sums = READ_SUMS.call(self._access, node, request, timeout=TIMEOUT_S).text
         except CommandError as error:
-            raise CommandError((node,), f"cannot read {self._path}, or has an earlier kvmha: {error}") from None
+            raise CommandError((node,), f"cannot read {self._path}: {error}") from None
         if len(sums) != byte_ranges.count_bytes(batch) // PAGE * DIGITS:
             raise CommandError((node,), f"has not answered for each page of {self._path}")
         return sums

@@ -1,4 +1,4 @@
-"""The state of a resource's replicas, and their problems. Other nodes read it as JSON (replica_query)."""
+"""The state of a resource's replicas, and their problems."""
 
 from __future__ import annotations
 

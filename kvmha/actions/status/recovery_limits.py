@@ -5,8 +5,10 @@ from __future__ import annotations
 from kvmha import alert, dates
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import outage_history
+from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
+from kvmha.nodes.calls import Nothing
 from kvmha.policy import recovery_objectives
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.formats import format_seconds
@@ -89,3 +91,8 @@ def _describe_prediction(before: LastVerdict | None) -> str:
         return ""
     at = dates.format_utc(before.at, dates.MINUTE)
     return f"the prediction was {format_seconds(before.foretold_s)} with the configuration of {at} UTC"
+
+
+@outage_history.LIST_OUTAGES.answered_by
+def _answer_outages(host: Host, _request: Nothing) -> outage_history.NodeOutages:
+    return outage_history.gather_own_outages(host, cluster_source.gather_live_snapshot(host))

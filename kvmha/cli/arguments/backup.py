@@ -90,13 +90,6 @@ def _add_run(verbs: Any) -> None:
     )
     add_override(parser, "continue from backups that this cluster did not make; the last of them becomes protected")
     add_change_options(parser)
-    # What the guest's node runs on the node that reads the disks.
-    parser.add_argument("--from-snapshot", action="store_true", help=argparse.SUPPRESS)
-    # What a switch of sites runs on the guest's node.
-    for_site = parser.add_mutually_exclusive_group()
-    for_site.add_argument("--when-idle", action="store_true", help=argparse.SUPPRESS)
-    for_site.add_argument("--last", help=argparse.SUPPRESS)
-    for_site.add_argument("--give-back", action="store_true", help=argparse.SUPPRESS)
     parser.set_defaults(handler=_run_backups)
 
 

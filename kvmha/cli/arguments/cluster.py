@@ -179,7 +179,6 @@ def _add_check(verbs: Any) -> None:
     )
     # There is one format. Nodes of 0.4.0 and their manual give this option.
     facts_parser.add_argument("--format", choices=("1", "2"), help=argparse.SUPPRESS)
-    facts_parser.add_argument("--of-definition", action="store_true", help=argparse.SUPPRESS)
     facts_parser.set_defaults(handler=_print_facts)
     watch = verbs.add_parser(
         "watch",
@@ -249,7 +248,6 @@ def _add_shutdown(verbs: Any) -> None:
         action="store_true",
         help="only let the guests start after a shutdown (kvmha-shutdown-boot.service does so)",
     )
-    callers.add_argument("--at-node", help=argparse.SUPPRESS)
     add_change_options(verb)
     verb.set_defaults(handler=_shut_down)
 

@@ -34,7 +34,6 @@ def add(subparsers: Any) -> None:
     add_change_options(abort)
     abort.set_defaults(handler=_abort_drill)
     _add_report(verbs)
-    _add_at_node(verbs)
 
 
 def _add_run(verbs: Any) -> None:
@@ -153,28 +152,6 @@ def _add_report(verbs: Any) -> None:
     history.set_defaults(handler=_show_history)
 
 
-def _add_at_node(verbs: Any) -> None:
-    """Add the verb with its actions."""
-    parser = verbs.add_parser(
-        "at-node", description="Internal, for kvmha drill run: inject or revert a fault on this node."
-    )
-    actions = parser.add_subparsers(metavar="WORD", required=True)
-    for name in ("hello", "watch", "undo", "ready", "strike", "hunt", "hunted", "load", "guard", "guard-power"):
-        action = actions.add_parser(name)
-        action.set_defaults(handler=_run_at_node, word=name)
-        if name == "watch":
-            action.add_argument("--interval", type=float, default=0.25)
-        if name in ("ready", "strike"):
-            action.add_argument("--node", required=True)
-            action.add_argument("fault")
-        if name == "hunt":
-            action.add_argument("--guest", required=True)
-            action.add_argument("--action", required=True)
-        if name == "load":
-            action.add_argument("--memory", type=int, default=0)
-            action.add_argument("--send-to", action="append", default=[])
-
-
 def _list_drills(args: argparse.Namespace, host: Host) -> int:
     from kvmha.cli.drill import list_drills
 
@@ -209,9 +186,3 @@ def _show_history(args: argparse.Namespace, host: Host) -> int:
     from kvmha.cli.drill.report import show_history
 
     return show_history(args, host)
-
-
-def _run_at_node(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drill.at_node import HANDLERS
-
-    return HANDLERS[args.word](args, host)

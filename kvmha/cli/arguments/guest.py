@@ -154,7 +154,6 @@ def _add_rename(verbs: Any) -> argparse.ArgumentParser:
 
 
 def _add_console(verbs: Any) -> None:
-    import argparse
 
     parser = verbs.add_parser(
         "console",
@@ -165,7 +164,6 @@ def _add_console(verbs: Any) -> None:
     kind = parser.add_mutually_exclusive_group()
     kind.add_argument("--vnc", action="store_true", help="offer its screen to a VNC viewer on your machine, by ssh")
     kind.add_argument("--stdio", action="store_true", help="speak VNC on standard input and output, for programs")
-    kind.add_argument("--at-node", choices=("serial", "screen", "check"), help=argparse.SUPPRESS)
     parser.add_argument("--take-over", action="store_true", help="take the serial console from its current user")
     parser.set_defaults(handler=_run_console)
 

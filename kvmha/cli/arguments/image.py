@@ -53,14 +53,6 @@ def add(subparsers: Any) -> None:
     for verb in (addition, removal):
         add_override(verb, "continue although an online node does not answer")
         add_change_options(verb)
-    at_node = verbs.add_parser("at-node", description="For kvmha image: this node's copies, as JSON.")
-    work = at_node.add_mutually_exclusive_group()
-    work.add_argument("--fetch", nargs="+", metavar=("NAME", "NODE"), help="fetch an image from one of these nodes")
-    work.add_argument("--tidy", action="store_true", help="delete the copies of removed images")
-    work.add_argument(
-        "--catch-up", action="store_true", help="delete the copies of removed images, and fetch all missing images"
-    )
-    at_node.set_defaults(handler=_work_at_node)
 
 
 def _add(args: argparse.Namespace, host: Host) -> int:
@@ -79,9 +71,3 @@ def _remove(args: argparse.Namespace, host: Host) -> int:
     from kvmha.cli.image import remove
 
     return remove(args, host)
-
-
-def _work_at_node(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.image import work_at_node
-
-    return work_at_node(args, host)

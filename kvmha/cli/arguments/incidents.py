@@ -35,7 +35,6 @@ def add(subparsers: Any) -> None:
         action="store_true",
         help="write and send the reports that are due, if this node is the coordinator (kvmha-incidents.service does)",
     )
-    parser.add_argument("--keep", action="store_true", help=argparse.SUPPRESS)
     parser.set_defaults(handler=_run)
 
 

@@ -65,10 +65,6 @@ def add(subparsers: Any) -> None:
     repair.set_defaults(handler=_repair)
     for verb in (prune, repair):
         add_change_options(verb)
-    at_node = verbs.add_parser("at-node", description="For other nodes: what uses the disks on this node.")
-    at_node.add_argument("--used", nargs=2, metavar=("DEVICE", "BYTES"), help="instead, where a device has data")
-    at_node.add_argument("--sums", nargs=2, metavar=("DEVICE", "PARTS"), help="instead, the checksums of its pages")
-    at_node.set_defaults(handler=_answer)
 
 
 def _print_pools(args: argparse.Namespace, host: Host) -> int:
@@ -87,9 +83,3 @@ def _repair(args: argparse.Namespace, host: Host) -> int:
     from kvmha.cli.pool import repair
 
     return repair(args, host)
-
-
-def _answer(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.pool import answer
-
-    return answer(args, host)

@@ -29,7 +29,6 @@ def add(subparsers: Any) -> None:
         help="send an alert for each limit that would no longer be kept, once for each change that causes it",
     )
     parser.add_argument("--here", action="store_true", help="only the measurements of this node")
-    parser.add_argument("--measured", action="store_true", help=argparse.SUPPRESS)
     add_change_options(parser)
     parser.set_defaults(handler=_run)
 

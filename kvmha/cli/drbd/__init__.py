@@ -137,8 +137,6 @@ def _add_promote(verbs: Any) -> None:
         help="how long to wait for the promotion (default: %(default)s)",
     )
     add_change_options(verb)
-    for option, handler in (("--hold", _run_hold), ("--release", _run_release)):
-        verb.add_argument(option, action="store_const", dest="handler", const=handler, help=argparse.SUPPRESS)
     verb.set_defaults(handler=_run_promote)
 
 
@@ -176,15 +174,3 @@ def _run_promote(args: argparse.Namespace, host: Host) -> int:
     from kvmha.cli.drbd.promote import run
 
     return run(args, host)
-
-
-def _run_hold(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.hold import run_hold
-
-    return run_hold(args, host)
-
-
-def _run_release(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.hold import run_release
-
-    return run_release(args, host)

@@ -13,11 +13,11 @@ from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import NODE_LOSS_DRILLS
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy import action_times
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.recovery_objectives import MeasuredRecovery
 from kvmha.record import Record
-from kvmha.store.decoding import WrongJson, from_plain
 from kvmha.store.files import OUTAGES
 from kvmha.tools.systemd import cluster_log
 from kvmha.tools.systemd.cluster_log import ClusterEvent
@@ -56,6 +56,9 @@ class StoredOutages(Record):
     until: float = 0.0
     """How far the journal is read."""
     outages: tuple[MeasuredRecovery, ...] = ()
+
+
+LIST_OUTAGES = Call("rto-outages", Nothing, NodeOutages)
 
 
 def read_drill_outages(host: Host) -> NodeOutages:
@@ -124,9 +127,8 @@ def gather_remote_outages(access: NodeAccess, nodes: Iterable[str]) -> tuple[tup
     silent = {}
     for node in nodes:
         try:
-            answer = access.query_json(node, "kvmha", "rto", "--measured", timeout=SSH_TIMEOUT_S)
-            answers.append(from_plain(NodeOutages, answer))
-        except (CommandError, WrongJson) as error:
+            answers.append(LIST_OUTAGES.call(access, node, Nothing(), timeout=SSH_TIMEOUT_S))
+        except CommandError as error:
             silent[node] = str(error)
     return tuple(answers), silent
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import shlex
 from collections.abc import Callable, Sequence
 
 from kvmha.cluster.description import cluster_yaml
@@ -15,7 +14,14 @@ from kvmha.cluster.facts.records import definition_path
 from kvmha.cluster.state import constraint_trial, node_facts, own_facts
 from kvmha.cluster.state.cluster_source import read_applied_description, read_text_file
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.cluster.state.node_query import PEER_TIMEOUT_S, query_node, read_facts_file
+from kvmha.cluster.state.node_query import (
+    HOST_FACTS,
+    NODE_FACTS,
+    FactsRequest,
+    query_node,
+    query_via,
+    read_facts_file,
+)
 from kvmha.errors import UserError, cannot_read, no_such
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
@@ -28,9 +34,6 @@ from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
 from kvmha.tools.pacemaker import cluster_report
-
-MEASURE_TIMEOUT_S = 600.0
-"""Seconds for a node that measures the speed of its file systems, one after the other."""
 
 
 class CheckSources(Record):
@@ -103,12 +106,10 @@ def gather_hosts_facts(
             raise no_such("node", name, configuration.node_names)
     by_node = {node.node: node for node in (read_facts_file(host, path) for path in facts_files)}
     by_node[access.here] = own_facts.gather_own_host(host, access.here, configuration, measures=measures)
-    options, timeout = (("--measure",), MEASURE_TIMEOUT_S) if measures else ((), PEER_TIMEOUT_S)
     for name in others:
         if name not in by_node:
             on_query(name)
-            argv = access.argv(name, "kvmha", "cluster", "facts", "--host", "--node", name, *options)
-            by_node[name] = query_node(host, name, argv, timeout=timeout)
+            by_node[name] = query_node(access, HOST_FACTS, FactsRequest(node=name, measures=measures))
     nodes = tuple(by_node.values())
     return configuration.replace(source=LIVE, nodes=nodes, drbd=drbd_facts(nodes))
 
@@ -158,18 +159,12 @@ def _gather_live_facts(
     others = [name for name in configuration.node_names if name not in by_node]
     for name in others:
         on_query(name)
-    queries = [functools.partial(_query_other_node, access, name, via) for name in others]
+    queries = [functools.partial(query_node, access, NODE_FACTS, FactsRequest(node=name)) for name in others]
     # The user's own command may ask for a password.
-    by_node.update(zip(others, [query() for query in queries] if via else run_parallel(*queries)))
+    by_node.update(zip(others, [query_via(host, name, via) for name in others] if via else run_parallel(*queries)))
     agents = node_facts.gather_agent_defaults(host, (device.agent for device in configuration.fence_devices))
     nodes = tuple(by_node.values())
     now = host.wall_clock()
     live = facts_from_files(conf=conf, cib=cib, nodes=nodes, agents=agents, source=LIVE, now=now)
     own_facts.try_publish(host, own, cib, live)
     return constraint_trial.with_scheduler(host, live, cib)
-
-
-def _query_other_node(access: NodeAccess, name: str, via: str | None) -> NodeFacts:
-    words = ("kvmha", "cluster", "facts", "--node", name)
-    argv = (*(word.replace("%n", name) for word in shlex.split(via)), *words) if via else access.argv(name, *words)
-    return query_node(access.host, name, argv)

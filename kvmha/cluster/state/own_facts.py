@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Any
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import PASSED
@@ -14,34 +13,33 @@ from kvmha.cluster.state.cluster_source import list_secret_files, read_applied_d
 from kvmha.cluster.state.host_facts import gather_host
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.missing_files import publish_missing_files
+from kvmha.cluster.state.node_query import HOST_FACTS, NODE_FACTS, FactsRequest
 from kvmha.cluster.state.node_report import publish_report
 from kvmha.cluster.state.servers import gather_servers
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.node_facts import NodeFacts
-from kvmha.record import plain
 from kvmha.tools.corosync import corosync_conf
 
 
-def report_node(host: Host, name: str | None, *, is_dry_run: bool = False) -> Any:
-    """Return this node's facts as JSON values, and publish the files that the node lacks.
-
-    ``name`` is the node's name in the cluster, where the caller knows it.
-    """
+@NODE_FACTS.answered_by
+def report_node(host: Host, request: FactsRequest) -> NodeFacts:
+    """Return this node's facts, and publish the files that the node lacks."""
     cib = _query_cib(host)
     configuration = read_configuration(host, None, cib)
-    name = name or own_name(host, configuration.node_names)
+    name = request.node or own_name(host, configuration.node_names)
     node = gather_own_node(host, name, configuration)
-    if cib is not None and not is_dry_run:
+    if cib is not None and not request.is_dry_run:
         try_publish(host, name, cib, facts_from_files(cib=cib, nodes=(node,)))
-    return plain(node)
+    return node
 
 
-def report_host(host: Host, name: str | None, *, measures: bool) -> Any:
-    """Return this host's facts for ``kvmha host check`` as JSON values."""
+@HOST_FACTS.answered_by
+def report_host(host: Host, request: FactsRequest) -> NodeFacts:
+    """Return this host's facts for ``kvmha host check``."""
     configuration = read_configuration(host, None, _query_cib(host))
-    name = name or own_name(host, configuration.node_names)
-    return plain(gather_own_host(host, name, configuration, measures=measures))
+    name = request.node or own_name(host, configuration.node_names)
+    return gather_own_host(host, name, configuration, measures=request.measures)
 
 
 def publish(host: Host, name: str | None, *, is_dry_run: bool = False) -> None:

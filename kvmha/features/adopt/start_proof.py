@@ -12,12 +12,11 @@ from kvmha.actions.admission import libvirt_access
 from kvmha.features.adopt.adopt_plan import Swap
 from kvmha.features.adopt.start_places import StartPlaces
 from kvmha.host import CommandError, CommandMissing
-from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
 from kvmha.ocf.agent import OcfError
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy, without_subject
+from kvmha.remedy import advise, parse_subject, with_remedy, without_subject
 from kvmha.resources.virtual_domain import definition, validation
 from kvmha.tools import ssh
 from kvmha.tools.pacemaker import crm_resource
@@ -62,9 +61,7 @@ class StartProof:
         for node, verdict in zip(online, run_parallel(*(functools.partial(query, node) for node in online))):
             notes += [f"{node}: " + note for note in verdict.notes]
             if verdict.refusal:
-                refusing.setdefault(without_subject(swap.resource, relayed_messages.parse(verdict.refusal)), []).append(
-                    node
-                )
+                refusing.setdefault(without_subject(swap.resource, parse_subject(verdict.refusal)), []).append(node)
         refusals = [f"would not start on {', '.join(sorted(names))}: {why}" for why, names in refusing.items()]
         return swap.replace(notes=(*swap.notes, *notes), refusals=(*swap.refusals, *refusals))
 

@@ -7,7 +7,6 @@ the trial cannot tell for sure.
 from __future__ import annotations
 
 import itertools
-import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from kvmha.cluster.description.fields import ClusterDescription, Node
@@ -18,18 +17,14 @@ from kvmha.cluster.description.host_network import (
     PCSD_PORT,
     firewall_ports,
 )
-from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.host_survey import BARE, HostSurvey
 from kvmha.features.apply.root_shell import RootShell
+from kvmha.host import CommandError, Host
+from kvmha.nodes.calls import Call
+from kvmha.record import Record
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.tools.network import port_trial
 from kvmha.tools.network.port_trial import Target
-
-OPTION = "--try-ports"
-"""What kvmha is called with on each host, before the targets as JSON."""
-
-ANSWER = "blocked "
-"""Begins the line of the answer, among whatever a login prints."""
 
 TRIAL_S = 10.0
 """How long a silent port is tried."""
@@ -38,10 +33,18 @@ LEAST_OVERLAP_S = 2.0
 """How long two hosts must have sent at the same time before their silence counts."""
 
 
-def answer(targets: str) -> str:
-    """Try the targets from this host, and return the line for the host that has asked."""
-    wanted = [Target(address=address, port=port, source=source) for address, port, source in json.loads(targets)]
-    return ANSWER + json.dumps([wanted.index(target) for target in port_trial.find_blocked(wanted, TRIAL_S)])
+class Targets(Record):
+    """Ports to try, or those of them that are blocked."""
+
+    targets: tuple[Target, ...]
+
+
+TRY_PORTS = Call("cluster-try-ports", Targets, Targets)
+
+
+@TRY_PORTS.answered_by
+def _answer(_host: Host, request: Targets) -> Targets:
+    return Targets(targets=tuple(port_trial.find_blocked(request.targets, TRIAL_S)))
 
 
 def check_ports(
@@ -97,18 +100,13 @@ def _list_targets(description: ClusterDescription, node: Node, other: Node, new:
     return {**tcp, **dict.fromkeys(_list_links(node, other) if node in new else (), "corosync")}
 
 
-def _query_blocked(shell: RootShell, node: str, by_host: Mapping[str, Mapping[Target, str]]) -> list[Target]:
+def _query_blocked(shell: RootShell, node: str, by_host: Mapping[str, Mapping[Target, str]]) -> Sequence[Target]:
     """Return the targets that a node does not reach; none if it cannot try them."""
-    targets = [target for each in by_host.values() for target in each]
-    if not targets:
-        return []
-    question = json.dumps([(target.address, target.port, target.source) for target in targets])
+    request = Targets(targets=tuple(target for each in by_host.values() for target in each))
     try:
-        lines = shell.run(node, 'exec kvmha "$@"', OPTION, question).splitlines()
-    except ApplyError:
-        return []
-    answers = (json.loads(line.removeprefix(ANSWER)) for line in lines if line.startswith(f"{ANSWER}["))
-    return [targets[number] for number in next(answers, [])]
+        return TRY_PORTS.call(shell.access, node, request, timeout=shell.timeout_s).targets if request.targets else ()
+    except CommandError:
+        return ()
 
 
 def _list_tcp_warnings(

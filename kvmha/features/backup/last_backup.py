@@ -30,8 +30,10 @@ from kvmha.features.backup.leaving_guest import SHUTTING_DOWN as SHUTTING_DOWN
 from kvmha.features.backup.leaving_guest import LeavingGuest
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import Host
-from kvmha.nodes import lock, own_name, relayed_messages
+from kvmha.host.interruption import Interruptible
+from kvmha.nodes import calls, lock, own_name
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call, Named, Nothing
 from kvmha.ocf import state_file
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_plan import BackupSettings
@@ -40,7 +42,8 @@ from kvmha.policy.claims import CHANGE, READ, ClaimKind
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
 from kvmha.policy.guest_state import LAST_BACKUP_LOCK
 from kvmha.policy.stored_backups import Backup
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.record import Record
+from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib, node_clocks
 from kvmha.tools.pacemaker.cib import Document, Element, kept_stopped, move_constraint, node_status
@@ -51,12 +54,22 @@ if TYPE_CHECKING:
 WAIT_LIMIT_S = 1800.0
 """For another backup of the node to end, and for the cluster to stop a guest and what needs it."""
 
-SENDS_CHANGES = "KVMHA_SEND_CHANGES"
-"""The variable that asks another node for ``sends_changes``."""
-
 # For a start or a stop of the guest to end, and for nodes to join, as after a boot.
 SETTLE_LIMIT_S = 180.0
 SETTLE_POLL_S = 1.0
+
+
+class LastBackup(Record):
+    """The arguments of ``leave``."""
+
+    guest: str
+    note: str
+    sends_changes: bool = False
+
+
+WHEN_IDLE = Call("backup-when-idle", Named, BackupOutcome)
+LAST = Call("backup-last", LastBackup, BackupOutcome)
+GIVE_BACK = Call("backup-give-back", Named, Nothing)
 
 
 def back_up_anywhere(host: Host, settings: BackupSettings, guest: str, say: Say) -> Backup:
@@ -66,7 +79,7 @@ def back_up_anywhere(host: Host, settings: BackupSettings, guest: str, say: Say)
     if node == access.here:
         outcome = back_up_when_idle(host, guest, say)
     else:
-        outcome = manual_run.back_up_on_node(access, guest, node, ("--when-idle",), say)
+        outcome = manual_run.back_up_on_node(access, guest, node, WHEN_IDLE, Named(name=guest), say)
     return _find_backup(host, settings, guest, _require_record(outcome))
 
 
@@ -89,10 +102,8 @@ def leave(host: Host, guest: str, note: str, say: Say, *, sends_changes: bool = 
     node = check_last(host, guest)
     if node == access.here:
         return _require_record(back_up_last_here(host, guest, note, say, sends_changes=sends_changes))
-    variables = [f"{SENDS_CHANGES}=1"] if sends_changes else []
-    return _require_record(
-        manual_run.back_up_on_node(access, guest, node, (f"--last={note}",), say, variables=variables)
-    )
+    request = LastBackup(guest=guest, note=note, sends_changes=sends_changes)
+    return _require_record(manual_run.back_up_on_node(access, guest, node, LAST, request, say))
 
 
 def give_back(host: Host, guest: str) -> None:
@@ -103,7 +114,8 @@ def give_back(host: Host, guest: str) -> None:
     access = NodeAccess(host)
     nodes = _find_resource(cluster_source.gather_live_snapshot(host), guest).nodes
     if nodes and nodes[0] != access.here:
-        access.run(nodes[0], *manual_run.format_command(guest, "--give-back"), timeout=WAIT_LIMIT_S + 60.0)
+        launcher = manual_run.format_launcher()
+        GIVE_BACK.call(access, nodes[0], Named(name=guest), timeout=WAIT_LIMIT_S + 60.0, launcher=launcher)
     else:
         give_back_here(host, guest)
 
@@ -178,9 +190,7 @@ def _choose_node(host: Host, snapshot: ClusterSnapshot, guest: str) -> str:
 
 def _require_record(outcome: BackupOutcome) -> BackupRecord:
     if outcome.record is None:
-        raise ViewError(
-            outcome.guest, f"not backed up: {relayed_messages.without_name(outcome.guest, outcome.failure)}"
-        )
+        raise ViewError(outcome.guest, f"not backed up: {_without_name(outcome).failure}")
     return outcome.record
 
 
@@ -194,6 +204,31 @@ def _find_backup(host: Host, settings: BackupSettings, guest: str, record: Backu
 
 
 # ------------------------------------------------------------- on the guest's node
+
+
+@WHEN_IDLE.answered_by
+def _answer_when_idle(host: Host, guest: Named) -> BackupOutcome:
+    with Interruptible():
+        return _without_name(back_up_when_idle(host, guest.name, calls.say))
+
+
+@LAST.answered_by
+def _answer_last(host: Host, last: LastBackup) -> BackupOutcome:
+    with Interruptible():
+        return _without_name(
+            back_up_last_here(host, last.guest, last.note, calls.say, sends_changes=last.sends_changes)
+        )
+
+
+@GIVE_BACK.answered_by
+def _answer_give_back(host: Host, guest: Named) -> Nothing:
+    with Interruptible():
+        give_back_here(host, guest.name)
+    return Nothing()
+
+
+def _without_name(outcome: BackupOutcome) -> BackupOutcome:
+    return outcome.replace(failure=without_subject(outcome.guest, outcome.failure))
 
 
 def back_up_when_idle(host: Host, guest: str, say: Say) -> BackupOutcome:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import json
 from collections.abc import Iterator, Sequence
 
 from kvmha.actions.admission.author import list_author_variables
@@ -16,13 +15,37 @@ from kvmha.errors import UserError, no_such
 from kvmha.features.backup import alerts, run, schedule
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import CommandError, Host
-from kvmha.nodes import relayed_messages
+from kvmha.host.interruption import Interruptible
+from kvmha.nodes import calls
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import backup_plan, sent_changes
+from kvmha.nodes.calls import Call, Request
+from kvmha.policy import backup_plan
 from kvmha.policy.claims import READ
-from kvmha.store.decoding import from_plain
+from kvmha.record import Record
+from kvmha.remedy import about, without_subject
+from kvmha.tools.systemd import background
 
-"""What each error of the command line begins with."""
+
+class ManualBackup(Record):
+    """The arguments of ``back_up_guests`` for one guest."""
+
+    guest: str
+    is_full: bool
+    override: bool
+    is_dry_run: bool
+
+
+BACK_UP = Call("backup-run", ManualBackup, BackupOutcome)
+
+
+@BACK_UP.answered_by
+def _answer(host: Host, order: ManualBackup) -> BackupOutcome:
+    background.yield_to_guests(host)
+    with Interruptible():
+        (outcome,) = back_up_guests(
+            host, [order.guest], calls.say, is_full=order.is_full, override=order.override, is_dry_run=order.is_dry_run
+        )
+    return outcome
 
 
 def back_up_guests(
@@ -42,11 +65,6 @@ def back_up_guests(
             raise no_such("guest", name, all_names)
     chosen = names or [name for name in all_names if settings.of_guest(name).every_s]
     access = NodeAccess(host)
-    options = [
-        *(["--full"] if is_full else []),
-        *(["--override"] if override else []),
-        *(["--dry-run"] if is_dry_run else []),
-    ]
     make = functools.partial(run.back_up_guest, request=BackupRequest(is_full=is_full, is_by_hand=True), say=say)
     order = schedule.RunOrder(make=make, override=override, is_dry_run=is_dry_run)
     for guest in [guest for guest in snapshot.guests if guest.name in chosen]:
@@ -61,11 +79,12 @@ def back_up_guests(
             yield BackupOutcome(guest=guest.name, failure=obstacle)
         elif node != access.here:
             if len(names) == 1:
-                # Of the other node's refusal only the words would come back, and not its exit code.
+                # The other node's refusal would count as a failed backup.
                 with operate(host, "backup run", guest.name, kind=READ, is_dry_run=True):
-                    pass
+                    calls.refuse_old_nodes(access, [node])
             say(f"{guest.name}: runs on {node}, which makes the backup")
-            yield back_up_on_node(access, guest.name, node, options, say)
+            request = ManualBackup(guest=guest.name, is_full=is_full, override=override, is_dry_run=is_dry_run)
+            yield back_up_on_node(access, guest.name, node, BACK_UP, request, say)
         else:
             outcome = (schedule.make_backup if len(names) == 1 else schedule.try_backup)(host, guest.name, order)
             yield outcome
@@ -75,53 +94,17 @@ def back_up_guests(
 
 
 def back_up_on_node(
-    access: NodeAccess, guest: str, node: str, options: Sequence[str], say: Say, *, variables: Sequence[str] = ()
+    access: NodeAccess, guest: str, node: str, call: Call[Request, BackupOutcome], request: Request, say: Say
 ) -> BackupOutcome:
     """Have another node back up a guest. That node also sends the alert, if one is due."""
-    output = _NodeOutput(say)
     try:
-        command = format_command(guest, "--json", *options, variables=variables)
-        code = access.follow(node, *command, on_line=output.add_line)
+        outcome = call.follow(access, node, request, say, format_launcher())
     except CommandError as error:
-        return BackupOutcome(guest=guest, failure=f"{node}: {error}")
-    try:
-        (values,) = json.loads("\n".join(output.json_lines))
-        outcome = from_plain(BackupOutcome, values)
-    except ValueError:
-        return BackupOutcome(guest=guest, failure=f"{node}: {output.last_message or f'exited with {code}'}")
-    return outcome.replace(failure=outcome.failure and f"{node}: {outcome.failure}", is_alert_due=False)
+        return BackupOutcome(guest=guest, failure=about(node, without_subject(guest, error)))
+    return outcome.replace(failure=outcome.failure and about(node, outcome.failure), is_alert_due=False)
 
 
-def format_command(guest: str, *options: str, variables: Sequence[str] = ()) -> tuple[str, ...]:
-    """Return kvmha backup run for another node, as a step of this command if that is in a frame."""
-    variables = [
-        *variables,
-        *list_author_variables(),
-        *(f"{name}={value}" for name, value in step_environment().items()),
-    ]
-    return (*(("env", *variables) if variables else ()), "kvmha", "backup", "run", guest, *options)
-
-
-class _NodeOutput:
-    """The two streams of ``backup run --json`` on another node, which arrive as one."""
-
-    def __init__(self, say: Say) -> None:
-        self._say = say
-        self._has_error = False
-        self.json_lines: list[str] = []
-        self.last_message = ""
-        """The reason if the command ends without JSON."""
-
-    def add_line(self, line: str) -> None:
-        """Keep a line of the indented JSON list, or an error; pass any other line on, such as progress."""
-        if line == "[" or (self.json_lines and line.startswith((" ", "]"))):
-            self.json_lines.append(line)
-        elif line.startswith(sent_changes.PREFIX):
-            self._say(line)
-        elif relayed_messages.is_error(line):
-            self.last_message = relayed_messages.parse_error(line.strip())
-            self._has_error = True
-        elif line.strip():
-            # An error may have more lines, of which the first has the reason.
-            self.last_message = self.last_message if self._has_error else line.strip()
-            self._say(line)
+def format_launcher() -> tuple[str, ...]:
+    """Return the words that give a call this command's author, and make it a step of this command's frame."""
+    variables = [*list_author_variables(), *(f"{name}={value}" for name, value in step_environment().items())]
+    return ("env", *variables) if variables else ()

@@ -7,11 +7,10 @@ backup, which reads only what differs from it. Invariant: a snapshot that a back
 from __future__ import annotations
 
 import contextlib
-import json
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
 from kvmha import system_log
-from kvmha.actions.backup_store import cluster_records
+from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.catalog import find_backups
 from kvmha.actions.backup_store.store import USUAL, BackupCost, BackupRequest, Preparation, store_view
 from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
@@ -24,28 +23,29 @@ from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup.backup_job import definition_files
 from kvmha.host import CommandError, Host
-from kvmha.host.interruption import Undisturbed
-from kvmha.nodes import own_name
+from kvmha.host.interruption import Interruptible, Undisturbed
+from kvmha.nodes import calls, own_name
+from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call
 from kvmha.policy import backup_plan
 from kvmha.policy.backup_plan import GuestBackupSettings
 from kvmha.policy.disk_snapshots import BACKUP
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.stored_backups import Backup
 from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
-from kvmha.record import plain
-from kvmha.remedy import about, advise
-from kvmha.store.decoding import from_plain
+from kvmha.record import Record
+from kvmha.remedy import about
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.restic import Restic
+from kvmha.tools.systemd import background
 
 CHECKPOINT = "thin-"
 """Before the id of a snapshot, as the checkpoint of its backup. ``@NODE`` follows if the other nodes' may differ."""
 
-STORE_COMMAND = ("nice", "-n", "15", "ionice", "--class", "idle", "kvmha", "backup", "run", "--from-snapshot")
+WHEN_IDLE = ("nice", "-n", "15", "ionice", "--class", "idle")
 
 STORE_LIMIT_S = 7 * 86_400.0
 
@@ -56,6 +56,30 @@ POOL_INTERVAL_S = 30.0
 
 class InterruptedBackup(Exception):
     """The cluster needed the node that read a backup for another one; it is made again as soon as it can be."""
+
+
+class StoreRequest(Record):
+    """A snapshot that another node is to store as a backup."""
+
+    id: str
+    uuid: str
+    resources: tuple[str, ...]
+    files: Mapping[str, str]
+    """The content of each, in hexadecimal digits."""
+    is_identical: bool
+    backup: BackupRequest
+    at: float
+    is_prepared: bool
+
+
+class StoreResult(Record):
+    """The backup and its cost, or else why it was interrupted."""
+
+    stored: tuple[Backup, BackupCost] | None = None
+    interruption: str = ""
+
+
+STORE_SNAPSHOT = Call("backup-from-snapshot", StoreRequest, StoreResult)
 
 
 def back_up_by_peer(
@@ -96,17 +120,20 @@ def back_up_by_peer(
                 for name in set(new.nodes) - {reader}:
                     snapshot_volumes.remove_by_id(nodes[name], new.snapshot.id)
             files.update(cluster_files(new.snapshot.is_frozen))
-            order = {
-                "id": new.snapshot.id,
-                "uuid": identity.uuid,
-                "resources": [disk.resource for disk in disks],
-                "files": {name: content.hex() for name, content in files.items()},
-                "is_identical": new.is_identical,
-                "request": plain(request),
-                "at": at,
-                "is_prepared": is_prepared,
-            }
-            return reader, *_store_on(nodes[reader], order)
+            wanted = StoreRequest(
+                id=new.snapshot.id,
+                uuid=identity.uuid,
+                resources=tuple(disk.resource for disk in disks),
+                files={name: content.hex() for name, content in files.items()},
+                is_identical=new.is_identical,
+                backup=request,
+                at=at,
+                is_prepared=is_prepared,
+            )
+            answer = STORE_SNAPSHOT.call(NodeAccess(host), reader, wanted, timeout=STORE_LIMIT_S, launcher=WHEN_IDLE)
+            if answer.stored is None:
+                raise InterruptedBackup(answer.interruption)
+            return reader, *answer.stored
     except thin_replicas.NotThinError:
         return None
     except (CommandError, UserError) as error:
@@ -167,43 +194,20 @@ def _only_base(nodes: Iterable[Host], guest: str, new_id: str) -> Iterator[None]
                 snapshot_volumes.remove_snapshots(node, (old for old in outdated if old.snapshot.kind == BACKUP))
 
 
-def _store_on(node: Host, order: Mapping[str, object]) -> tuple[Backup, BackupCost]:
-    """Run ``store_snapshot`` on another node. Raises InterruptedBackup, CommandError."""
-    output = node.run(*STORE_COMMAND, timeout=STORE_LIMIT_S, given=json.dumps(order)).out
-    try:
-        answer = json.loads(output.strip().rpartition("\n")[2])
-        if "interrupted" in answer:
-            raise InterruptedBackup(answer["interrupted"])
-        cost = from_plain(BackupCost, answer["cost"]).replace(warning=answer["warning"])
-        return from_plain(Backup, answer["backup"]), cost
-    except (KeyError, TypeError, ValueError):
-        raise CommandError(("kvmha",), "on the other node gave no answer (is it the same version?)") from None
-
-
 # --------------------------------------------------------------- on the other node
 
 
-def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Callable[[], object]) -> str:
-    """Store a snapshot of this node as the guest's node orders it, and return the answer for that node.
-
-    ``heartbeat`` is called every second, and raises if that node no longer waits. Raises UserError, CommandError.
-    """
+@STORE_SNAPSHOT.answered_by
+def store_snapshot(host: Host, request: StoreRequest) -> StoreResult:
+    """Store a snapshot of this node as the guest's node asks. Raises UserError, CommandError."""
+    background.yield_to_guests(host)
+    restic = repository.open_repository(host, cluster_records.read_known(host).settings)
     by_id = snapshot_volumes.find_snapshots(host)
-    try:
-        order = json.loads(order_text)
-        stored = by_id[order["id"]]
-        uuid = order["uuid"]
-        resources = order["resources"]
-        files = {name: bytes.fromhex(content) for name, content in order["files"].items()}
-        request = from_plain(BackupRequest, order["request"])
-        at = order["at"]
-        prepared = Preparation() if order["is_prepared"] else None
-        suffix = "" if order["is_identical"] else f"@{own_name(host)}"
-    except (AttributeError, KeyError, TypeError, ValueError):
-        raise UserError(
-            "--from-snapshot: standard input does not name a snapshot of this node",
-            "run " + advise("kvmha backup run GUEST", blanks=["GUEST"]),
-        ) from None
+    if request.id not in by_id:
+        raise UserError(about(own_name(host), f"no such snapshot: {request.id}"))
+    stored = by_id[request.id]
+    prepared = Preparation() if request.is_prepared else None
+    suffix = "" if request.is_identical else f"@{own_name(host)}"
     snapshot = stored.snapshot
     by_checkpoint = {
         f"{CHECKPOINT}{name}{end}": older
@@ -216,21 +220,21 @@ def store_snapshot(host: Host, restic: Restic, order_text: str, heartbeat: Calla
     older = by_checkpoint[base.checkpoint].volumes if base is not None else {}
     view = GuestView(
         guest=snapshot.guest,
-        uuid=uuid,
-        files=files,
+        uuid=request.uuid,
+        files={name: bytes.fromhex(content) for name, content in request.files.items()},
         frozen=snapshot.is_frozen,
         base=base.id if base else None,
         checkpoint=CHECKPOINT + snapshot.id + suffix,
         disks=tuple(_disk_views(host, stored, older)),
-        at=at,
+        at=request.at,
     )
     try:
-        with lvm.activated(host, stored.volumes.values()):
-            watch = _Watch(host, stored, resources, heartbeat)
-            backup, cost = store_view(host, restic, view, watch=watch.check, request=request, prepared=prepared)
+        with Interruptible(), lvm.activated(host, stored.volumes.values()):
+            watch = _Watch(host, stored, request.resources)
+            backup, cost = store_view(host, restic, view, watch=watch.check, request=request.backup, prepared=prepared)
     except InterruptedBackup as error:
-        return json.dumps({"interrupted": str(error)})
-    return json.dumps({"backup": plain(backup), "cost": plain(cost), "warning": cost.warning})
+        return StoreResult(interruption=str(error))
+    return StoreResult(stored=(backup, cost))
 
 
 def _disk_views(host: Host, stored: StoredSnapshot, older: Mapping[str, lvm.ThinVolume]) -> Iterator[DiskView]:
@@ -251,12 +255,9 @@ def _disk_views(host: Host, stored: StoredSnapshot, older: Mapping[str, lvm.Thin
 class _Watch:
     """Ends the backup when the cluster needs this node, or a pool needs the room."""
 
-    def __init__(
-        self, host: Host, stored: StoredSnapshot, resources: Collection[str], heartbeat: Callable[[], object]
-    ) -> None:
+    def __init__(self, host: Host, stored: StoredSnapshot, resources: Collection[str]) -> None:
         self._host = host
         self._resources = set(resources)
-        self._heartbeat = heartbeat
         self._guest = stored.snapshot.guest
         self._pools = {volume.pool.name for volume in stored.volumes.values()}
         self._next_check = 0.0
@@ -268,7 +269,8 @@ class _Watch:
         if now < self._next_check:
             return
         self._next_check = now + WATCH_INTERVAL_S
-        self._heartbeat()
+        # Printing fails once the connection from the guest's node is gone.
+        calls.say("")
         replicas = drbd.replicas(self._host, timeout=thin_replicas.TIMEOUT_S)
         if not self._resources <= {replica.resource for replica in replicas if not replica.is_promoted}:
             reason = f"the cluster needs {own_name(self._host)}"

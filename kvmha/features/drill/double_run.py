@@ -12,8 +12,10 @@ from kvmha import alert
 from kvmha.alert import Alert
 from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.features.drill.cluster_watch import ClusterNames, NodeWatch
+from kvmha.features.drill.node_observer import OBSERVE, Observing
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import refuse_old_nodes
 from kvmha.nodes.observer_streams import ObserverStreams
 
 INTERVAL_S = 1.0
@@ -38,7 +40,8 @@ def observe_nodes(
     print_message: Callable[[str], None],
 ) -> tuple[int, tuple[str, ...]]:
     """Observe for some seconds, or for ever; return how many duplicates were found, and which nodes never answered."""
-    command = ("kvmha", "drill", "at-node", "watch", "--interval", f"{INTERVAL_S:g}")
+    refuse_old_nodes(access, nodes)
+    command = OBSERVE.format_command(Observing(interval_s=INTERVAL_S))
     deadline = None if seconds is None else host.now() + seconds
     measured = host.now()
     begun = host.wall_clock()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
@@ -32,8 +31,8 @@ from kvmha.errors import UserError, no_such
 from kvmha.features.drill import catalogue, faults, inject
 from kvmha.features.drill.request import DrillRequest
 from kvmha.host import CommandError, Host
-from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.nodes.calls import CallError, refuse_old_nodes
 from kvmha.policy import migration_prediction
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.drill_gates import Gate
@@ -226,19 +225,19 @@ def predict(host: Host, source: Source, drill: Drill, order: DrillOrder, folder:
 
 def check_targets(access: NodeAccess, drill: Drill, order: DrillOrder, inputs: DrillInputs) -> Gate:
     """Return the gate that every target can inject the fault on itself; nothing is changed."""
+    # All nodes are observed.
+    refuse_old_nodes(access, inputs.nodes)
     if drill.made_by == COMMANDS or drill.power:
         return Gate(name=TARGET, is_open=True, said=f"{order.guest or order.node}: nothing to check")
     answers = []
-    fault = json.dumps(inject.describe_fault(order, inputs, "plan"))
+    fault = inject.describe_fault(order, inputs, "plan")
     for node in order.targets:
-        command = ("kvmha", "drill", "at-node", "ready", "--node", node, fault)
         try:
-            done = access.run(node, *command, timeout=LOGIN_TIMEOUT_S, ok=None)
+            plan = inject.PLAN.call(access, node, inject.NodeFault(node=node, fault=fault), timeout=LOGIN_TIMEOUT_S)
+        except CallError as error:
+            remedy = f"choose another drill than {drill.name}"
+            return Gate(name=TARGET, is_open=False, said=str(error)[:300], remedy=remedy)
         except CommandError as error:
             return Gate(name=TARGET, is_open=False, said=f"{node}: {error}", remedy="make it reachable by ssh")
-        lines = [line.strip() for line in (done.out if done.rc == 0 else done.err).splitlines() if line.strip()]
-        if done.rc != 0:
-            reason = relayed_messages.parse_error(lines[-1]) if lines else f"exited with {done.rc}"
-            return Gate(name=TARGET, is_open=False, said=reason[:300], remedy=f"choose another drill than {drill.name}")
-        answers.append(f"{node}: {lines[-1]}" if lines else node)
+        answers.append(f"{node}: {plan.message}" if plan.message else node)
     return Gate(name=TARGET, is_open=True, said="; ".join(answers))

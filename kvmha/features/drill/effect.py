@@ -17,7 +17,9 @@ from kvmha.cluster.state import fence_trials
 from kvmha.features.drill import cluster_watch, evaluation, inject
 from kvmha.features.drill.catalogue import DRAIN, MIGRATE, MIGRATE_ALL, SHUTDOWN
 from kvmha.features.drill.context import DrillContext
+from kvmha.features.drill.faults.daemons import KILL_TIME
 from kvmha.host import CommandError
+from kvmha.nodes.calls import Nothing
 
 POWER_INTERVAL_S = 3.0
 KILL_QUERY_INTERVAL_S = 2.0
@@ -176,13 +178,10 @@ def _wait_agent_killed(context: DrillContext) -> None:
 
 def _query_kill_time(context: DrillContext, node: str) -> float | None:
     try:
-        answer = context.access.query_json(
-            node, "kvmha", "drill", "at-node", "hunted", timeout=KILL_QUERY_TIMEOUT_S, ok=None
-        )
-        killed_at = answer["at"]
-    except (CommandError, KeyError, TypeError):
+        killed_at = KILL_TIME.call(context.access, node, Nothing(), timeout=KILL_QUERY_TIMEOUT_S).at
+    except CommandError:
         return None
-    return float(killed_at) - context.offsets.get(node, 0.0) if killed_at is not None else None
+    return killed_at - context.offsets.get(node, 0.0) if killed_at is not None else None
 
 
 def _all_recovered(context: DrillContext) -> bool:

@@ -22,9 +22,12 @@ from kvmha.features.drill.catalogue import POWER_CUT
 from kvmha.features.drill.preparation import Prepared
 from kvmha.features.drill.request import DrillRequest
 from kvmha.host import CommandError, Host
+from kvmha.nodes import calls, own_name
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy.drill_gates import PLACE
 from kvmha.policy.fencing_proof import FencePath, FenceTrial
+from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
@@ -93,25 +96,38 @@ def _failure_alert(trial: FenceTrial) -> Alert:
     )
 
 
+class TrialRequest(Record):
+    """How often a node tries its paths; only those that fence a target, if one is named."""
+
+    count: int
+    target: str = ""
+
+
+TRY_PATHS = Call("fence-prove", TrialRequest, Nothing)
+"""The results go into the cluster's records."""
+
+
+@TRY_PATHS.answered_by
+def _answer(host: Host, request: TrialRequest) -> Nothing:
+    facts = gather_facts(host)
+    access = NodeAccess(host, own_name(host, facts.node_names), is_shared=False)
+    try_here(access, facts, choose_paths(facts, request.target or None), count=request.count, report=calls.say)
+    return Nothing()
+
+
 def try_on_other_nodes(
     access: NodeAccess, facts: Facts, target: str | None, *, count: int, report: Callable[[str], None]
 ) -> dict[str, str]:
     """Have all other nodes try their paths, or those that fence a target; return by node why one did not."""
-    command = ("kvmha", "fence", "prove", "--here", "--json", "--count", str(count))
-    command_line = (*command, "--node", target) if target else command
     reasons = {}
     for node in facts.node_names:
         if node == access.here:
             continue
         report(f"trying the devices of {node}")
         try:
-            done = access.run(node, *command_line, timeout=REMOTE_TIMEOUT_S, ok=None)
+            TRY_PATHS.call(access, node, TrialRequest(count=count, target=target or ""), timeout=REMOTE_TIMEOUT_S)
         except CommandError as error:
             reasons[node] = str(error)
-            continue
-        if done.rc not in (0, UNPROVEN):
-            errors = [line.strip() for line in done.err.splitlines() if line.strip()]
-            reasons[node] = errors[-1][:160] if errors else f"exited with {done.rc}"
     return reasons
 
 

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER, DrillOrder
 from kvmha.cluster.state import fence_trials
 from kvmha.features.drill import faults
-from kvmha.host import CommandError, CommandFailed, Completed
+from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
-from kvmha.store.decoding import from_plain
+from kvmha.nodes.calls import Call, CallError
+from kvmha.record import Record
 
 if TYPE_CHECKING:
     from kvmha.features.drill.context import DrillContext, DrillInputs
@@ -22,8 +22,26 @@ START_DELAY_S = 15.0
 ANSWER_LIMIT_S = 10.0
 """By when all of them must have answered: what is left is enough to take it back on those that have."""
 
-EXIT_REFUSED = 2
-"""kvmha's exit code for a request that it refuses."""
+
+class NodeFault(Record):
+    """A fault, and the node that is to inject it on itself."""
+
+    node: str
+    fault: faults.Fault
+
+
+PLAN = Call("drill-plan", NodeFault, faults.FaultPlan)
+INJECT = Call("drill-inject", NodeFault, faults.InjectedFault)
+
+
+@PLAN.answered_by
+def _answer_plan(host: Host, request: NodeFault) -> faults.FaultPlan:
+    return faults.plan_fault(host, request.node, request.fault)
+
+
+@INJECT.answered_by
+def _answer_inject(host: Host, request: NodeFault) -> faults.InjectedFault:
+    return faults.inject_fault(host, request.node, request.fault)
 
 
 def inject_fault(context: DrillContext) -> None:
@@ -67,44 +85,45 @@ def switch_power(context: DrillContext, action: str) -> None:
     context.struck_at = max(context.struck_at, context.watcher.last_seen(order.node))
 
 
-def describe_fault(order: DrillOrder, inputs: DrillInputs, drill_id: str) -> dict[str, object]:
+def describe_fault(order: DrillOrder, inputs: DrillInputs, drill_id: str) -> faults.Fault:
     """Return the fault that a node is to inject on itself."""
-    return {
-        "name": order.drill,
-        "id": drill_id,
-        "hold_s": order.hold_s,
-        "links": (order.link,) if order.link else (),
-        "name_of_guest": order.guest,
-        "uuid": inputs.uuids.get(order.guest, ""),
-        "percent": order.percent,
-        "delay_ms": order.delay_ms,
-        "target": order.node,
-        "path": order.path,
-        "size_mib": order.size_mib,
-    }
+    return faults.Fault(
+        name=order.drill,
+        id=drill_id,
+        hold_s=order.hold_s,
+        links=(order.link,) if order.link else (),
+        name_of_guest=order.guest,
+        uuid=inputs.uuids.get(order.guest, ""),
+        percent=order.percent,
+        delay_ms=order.delay_ms,
+        target=order.node,
+        path=order.path,
+        size_mib=order.size_mib,
+    )
 
 
 def inject_on_node(context: DrillContext, node: str) -> float:
     """Have a node inject the fault on itself; return when, on the runner's clock. Raises DrillStopped, CommandError."""
     sent = context.host.wall_clock()
     try:
-        answer: Completed | BaseException = _request_fault(context, node, 0.0)
+        answer: faults.InjectedFault | BaseException = _request_fault(context, node, 0.0)
     except CommandError as error:
         answer = error
     return _read_fault_time(context, node, answer, sent)
 
 
-def _request_fault(context: DrillContext, node: str, at: float) -> Completed:
-    description = describe_fault(context.order, context.inputs, context.id)
-    description["at"] = at + context.offsets.get(node, 0.0) if at else 0.0
-    command = ("kvmha", "drill", "at-node", "strike", "--node", node, json.dumps(description))
-    return context.access.run(node, *command, timeout=ANSWER_LIMIT_S if at else LOGIN_TIMEOUT_S)
+def _request_fault(context: DrillContext, node: str, at: float) -> faults.InjectedFault:
+    fault = describe_fault(context.order, context.inputs, context.id)
+    request = NodeFault(node=node, fault=fault.replace(at=at + context.offsets.get(node, 0.0) if at else 0.0))
+    return INJECT.call(context.access, node, request, timeout=ANSWER_LIMIT_S if at else LOGIN_TIMEOUT_S)
 
 
-def _read_fault_time(context: DrillContext, node: str, answer: Completed | BaseException, sent: float) -> float:
+def _read_fault_time(
+    context: DrillContext, node: str, answer: faults.InjectedFault | BaseException, sent: float
+) -> float:
     """Return when a node injected the fault, by its answer. Raises CommandError if it did not."""
     if isinstance(answer, BaseException):
-        is_refused = isinstance(answer, CommandFailed) and answer.done.rc == EXIT_REFUSED
+        is_refused = isinstance(answer, CallError) and answer.is_refusal
         # A target that is cut off cannot say any more that it is; nodes that are to be, at a moment, can.
         can_answer = not context.drill.cuts_off or node != context.order.node
         if not isinstance(answer, CommandError) or is_refused or can_answer:
@@ -112,8 +131,7 @@ def _read_fault_time(context: DrillContext, node: str, answer: Completed | BaseE
         context.report(f"{node}: no answer: {answer}")
         context.tick()
         return max(sent, context.watcher.last_seen(node))
-    injected = from_plain(faults.InjectedFault, json.loads(answer.out))
-    context.report(f"{node}: {injected.message}")
-    at = injected.at - context.offsets.get(node, 0.0)
+    context.report(f"{node}: {answer.message}")
+    at = answer.at - context.offsets.get(node, 0.0)
     # A hang comes a moment after it was answered for.
     return min(max(at, sent), context.host.wall_clock() + faults.ANSWER_DELAY_S)

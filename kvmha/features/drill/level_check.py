@@ -15,8 +15,10 @@ from kvmha.errors import UserError
 from kvmha.features.drill import cluster_watch, effect, evaluation, revert
 from kvmha.features.drill.catalogue import FENCING_TESTS, POWER_CUT, SELF_FENCING
 from kvmha.features.drill.context import DrillContext, DrillStopped
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
+from kvmha.nodes import calls
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy import fencing_levels, fencing_proof, level_proofs
 from kvmha.policy.cluster_snapshot import NodeFenceDevice
 from kvmha.policy.level_tests import BEGUN, FAILED, PASSED, LevelTest
@@ -32,6 +34,8 @@ GUARD_S = 300.0
 """For so long the target watches over the node that switches."""
 
 GUARD_INTERVAL_S = 1.0
+
+GUARD_POWER = Call("drill-guard-power", Nothing, Nothing)
 
 
 class LevelCheck:
@@ -57,7 +61,7 @@ class LevelCheck:
         self.test = LevelTest(target=target, tester=context.access.here, options=options, at=context.host.wall_clock())
         fence_trials.record_level_test(context.host, facts, self.test)
         if context.drill.name == POWER_CUT:
-            argv = systemctl.transient_argv(f"kvmha-guard-{context.id}", "kvmha", "drill", "at-node", "guard-power")
+            argv = systemctl.transient_argv(f"kvmha-guard-{context.id}", *GUARD_POWER.format_command(Nothing()))
             context.access.run(target, *argv, timeout=LOGIN_TIMEOUT_S)
 
     def _find_switches(self, facts: Facts) -> Sequence[NodeFenceDevice]:
@@ -176,6 +180,13 @@ class LevelCheck:
                 fence_trials.record_trials(host, test.tester, facts, trials)
         except (CommandError, UserError) as error:
             self.context.report(f"cannot record the result of the test: {error}")
+
+
+@GUARD_POWER.answered_by
+def _answer(host: Host, _request: Nothing) -> Nothing:
+    if message := guard_power(NodeAccess(host)):
+        calls.say(message)
+    return Nothing()
 
 
 def guard_power(access: NodeAccess) -> str:

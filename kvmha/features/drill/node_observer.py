@@ -7,14 +7,20 @@ It runs on every node during a drill. Each observation is a line of JSON, with t
 from __future__ import annotations
 
 import json
-import os
 
+from kvmha.actions.command_frame import claims
 from kvmha.alert import boot_loop
+from kvmha.cluster.downtime import drill_store
 from kvmha.host import CommandError, Host
+from kvmha.nodes import lock
+from kvmha.nodes.calls import Call, Nothing
+from kvmha.nodes.readiness import READINESS, NodeReadiness
 from kvmha.policy import disk_places
+from kvmha.policy.claims import READ
 from kvmha.policy.guest import GuestIdentity
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.replica import Replica, dual_primary_mark
+from kvmha.record import Record
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.storage.disks import find_written_disks
 from kvmha.storage.places import find_places
@@ -162,12 +168,35 @@ def read_operations(host: Host) -> dict[str, str]:
     return jobs
 
 
-def print_observations(host: Host, interval_s: float = INTERVAL_S) -> None:
+@READINESS.answered_by
+def describe_readiness(host: Host, _request: Nothing) -> NodeReadiness:
+    """Return what this node's libvirt and commands are busy with, and the drill or update that is run from here."""
+    operations = read_operations(host)
+    # What only reads may be ended, and a timer's snapshot of a second is not to stop an update.
+    held = (claim for claim in claims.read_own(host) if claim.kind != READ)
+    operations |= {guest: claim.verb for claim in held for guest in claim.guests}
+    running = (drill_store.find_runner(host)[1] or "a drill") if lock.is_held(host) else ""
+    return NodeReadiness(operations=operations, drill=running)
+
+
+class Observing(Record):
+    """How a node is observed."""
+
+    interval_s: float = INTERVAL_S
+    is_drill: bool = False
+    """Its fencings do not count as a boot loop meanwhile."""
+
+
+OBSERVE = Call("drill-observe", Observing, Nothing)
+
+
+@OBSERVE.answered_by
+def print_observations(host: Host, request: Observing) -> Nothing:
     """Print observations until nobody reads them any more."""
-    if boot_loop.DRILL_VARIABLE in os.environ:
+    if request.is_drill:
         boot_loop.note_drill(host)
     observer = NodeObserver(host)
     while True:
         began = host.now()
         print(json.dumps(observer.observe(), separators=(",", ":")), flush=True)
-        host.sleep(max(interval_s - (host.now() - began), 0.05))
+        host.sleep(max(request.interval_s - (host.now() - began), 0.05))

@@ -15,8 +15,9 @@ from kvmha.cluster.downtime.drill_records import AT_NODE
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, revert
 from kvmha.host import SIGTERM, CommandError, Host
-from kvmha.nodes import lock
+from kvmha.nodes import calls, lock
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy.formats import format_age
 from kvmha.remedy import advise
 from kvmha.store.files import DRILL_UNDER_WAY
@@ -90,6 +91,17 @@ def try_revert_orphaned(host: Host) -> tuple[str, ...]:
             return revert_orphaned(NodeAccess(host)) if is_free else ()
         except (UserError, CommandError) as error:
             return (str(error),)
+
+
+GUARD_RUNNER = Call("drill-guard-runner", Nothing, Nothing)
+"""kvmha-lost-drill.service makes this call."""
+
+
+@GUARD_RUNNER.answered_by
+def _answer(host: Host, _request: Nothing) -> Nothing:
+    for sentence in guard_runner(NodeAccess(host)):
+        calls.say(sentence)
+    return Nothing()
 
 
 def guard_runner(access: NodeAccess) -> Iterator[str]:

@@ -21,9 +21,11 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, faults
 from kvmha.features.drill.catalogue import DRAIN, ROLLING_REBOOT
+from kvmha.features.drill.faults.node_fault import REVERT
 from kvmha.features.drill.faults.storage import ADJUST
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.nodes.calls import Nothing
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import crm_attribute, crm_mon
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
@@ -166,12 +168,7 @@ def _query_system_state(access: NodeAccess, node: str) -> str:
 
 def _request_revert(access: NodeAccess, node: str) -> tuple[str, ...]:
     """Have a node revert its own fault, and return the fault's name. Raises CommandError."""
-    command = ("kvmha", "drill", "at-node", "undo")
-    answer = access.query_json(node, *command, timeout=LOGIN_TIMEOUT_S)
-    try:
-        return tuple(answer["undone"])
-    except (KeyError, TypeError):
-        raise CommandError(command, f"printed an unexpected answer on {node}") from None
+    return REVERT.call(access, node, Nothing(), timeout=LOGIN_TIMEOUT_S).undone
 
 
 def _leave_standby(access: NodeAccess, name: str) -> tuple[str, ...]:

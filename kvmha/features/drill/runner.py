@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import kvmha
-from kvmha.alert import boot_loop
 from kvmha.cluster.downtime import drill_records, drill_store
 from kvmha.cluster.downtime.drill_records import (
     ABORTED,
@@ -30,6 +29,7 @@ from kvmha.features.drill.catalogue import POWER_CUT
 from kvmha.features.drill.context import TICK_S, DrillContext, DrillInputs, DrillStopped
 from kvmha.features.drill.evaluation import Baseline
 from kvmha.features.drill.level_check import LevelCheck
+from kvmha.features.drill.node_observer import OBSERVE, Observing
 from kvmha.host import SIGTERM, CommandError, Host
 from kvmha.host.interruption import InterruptHandler
 from kvmha.nodes.access import NodeAccess
@@ -49,7 +49,7 @@ SETTLE_S = 5.0
 
 INTERRUPTED = "interrupted"
 
-OBSERVER = ("env", f"{boot_loop.DRILL_VARIABLE}=1", "kvmha", "drill", "at-node", "watch")
+OBSERVER = OBSERVE.format_command(Observing(is_drill=True))
 
 
 class DrillRunner:

@@ -16,11 +16,12 @@ from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.errors import UserError
 from kvmha.features.guests import console_holder
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.host.interruption import Interruptible
-from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.nodes.calls import Call, CallError, Nothing, refuse_old_nodes
 from kvmha.policy.guest import GuestIdentity
+from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.store.files import SCREENS
@@ -39,6 +40,17 @@ CHUNK_BYTES = 1 << 16
 CHECK_TIMEOUT_S = 60.0
 
 
+class ConsoleRequest(Record):
+    """The arguments of ``open_here``."""
+
+    guest: str
+    kind: str
+    takes_over: bool = False
+
+
+OPEN_CONSOLE = Call("guest-console", ConsoleRequest, Nothing)
+
+
 def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, takes_over: bool = False) -> int:
     """Connect standard input and output, or that descriptor, with a guest until one side ends; return the exit code.
 
@@ -53,22 +65,18 @@ def open_console(host: Host, name: str, kind: str, *, stdio: int | None = None, 
         )
     if node == access.here and stdio is None:
         return open_here(host, name, kind, takes_over=takes_over)
+    refuse_old_nodes(access, [node])
+    command = OPEN_CONSOLE.format_command(ConsoleRequest(guest=name, kind=kind, takes_over=takes_over))
     if kind == SERIAL:
         variables = [f"SUDO_USER={find_author(host).name}"]
         if os.environ.get(console_holder.REPORT_TAKEN):
             variables.append(f"{console_holder.REPORT_TAKEN}=1")
-        code = access.run_in_terminal(
-            node, "env", *variables, *_at_node(name, kind), *(["--take-over"] if takes_over else [])
-        )
+        code = access.run_in_terminal(node, "env", *variables, *command)
     else:
-        code = host.run_interactive(*access.argv(node, *_at_node(name, kind)), stdio=stdio)
+        code = host.run_interactive(*access.argv(node, *command), stdio=stdio)
     if code == UNREACHED:
         raise _unreached_error(node)
     return code
-
-
-def _at_node(name: str, kind: str) -> tuple[str, ...]:
-    return "kvmha", "guest", "console", name, "--at-node", kind
 
 
 def _unreached_error(node: str) -> CommandError:
@@ -185,13 +193,12 @@ def serve_screen(host: Host, name: str, announce: Callable[[str], None], warn: C
     Each viewer is led to the node that runs the guest at that moment. Raises UserError, CommandError.
     """
     access, node = _find_node(host, name)
-    done = access.run(node, *_at_node(name, CHECK), timeout=CHECK_TIMEOUT_S, ok=None)
-    if done.rc:
-        raise (
-            _unreached_error(node)
-            if done.rc == UNREACHED
-            else UserError(relayed_messages.parse_error(done.err.strip()))
-        )
+    try:
+        OPEN_CONSOLE.call(access, node, ConsoleRequest(guest=name, kind=CHECK), timeout=CHECK_TIMEOUT_S)
+    except CallError as error:
+        raise UserError(str(error)) from None
+    except CommandFailed as error:
+        raise (_unreached_error(node) if error.done.rc == UNREACHED else error) from None
     # The path of a socket has 107 bytes at most.
     path = f"{SCREENS.path}/{name if len(name) < 80 else os.getpid()}"
     os.makedirs(SCREENS.path, mode=0o700, exist_ok=True)

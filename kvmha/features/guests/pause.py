@@ -16,11 +16,10 @@ from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.errors import UserError
 from kvmha.features.guests.run_states import gather_run_states
 from kvmha.host import CommandError, Host
-from kvmha.nodes import relayed_messages
 from kvmha.policy import guest_state, run_state
 from kvmha.policy.claims import CONTROL
 from kvmha.record import Record
-from kvmha.remedy import about, advise
+from kvmha.remedy import about, advise, parse_subject
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
 from kvmha.tools.qemu import qemu_process
 
@@ -106,7 +105,7 @@ class _ActiveGuest:
         if self.run_state == run_state.BLOCKED:
             raise UserError(about(name, "a failure has blocked it"), advise(start, "clears that"))
         if self.run_state == run_state.FROZEN:
-            raise UserError(relayed_messages.parse(remark))
+            raise UserError(parse_subject(remark))
         resource = status.resource(name)
         # A guest's first monitor is shown as under way.
         if resource is None or self.run_state not in (run_state.RUNNING, "monitoring", *run_state.STANDSTILLS):

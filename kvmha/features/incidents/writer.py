@@ -7,7 +7,6 @@ dies meanwhile, the next one finds the same trouble in its own journal, beside t
 from __future__ import annotations
 
 import contextlib
-import json
 from collections.abc import Iterable
 
 from kvmha import alert, dates
@@ -22,9 +21,9 @@ from kvmha.features.incidents.store import Incident
 from kvmha.host import CommandError, Host
 from kvmha.nodes import journals, own_name
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import WELL
-from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import INCIDENTS_LOCK
 from kvmha.tools.corosync import corosync_conf
@@ -255,6 +254,9 @@ def read_cluster_before(host: Host, at: float, until: float = float("inf")) -> t
 # ----------------------------------------------------------- on all nodes
 
 
+KEEP_REPORT = Call("incidents-keep", Incident, Nothing)
+
+
 def share_reports(host: Host, status: ClusterStatus) -> None:
     """Give each node that is online the reports that it does not have; the next time, if it cannot be reached."""
     access = NodeAccess(host)
@@ -265,22 +267,18 @@ def share_reports(host: Host, status: ClusterStatus) -> None:
             if node in (access.here, *incident.holders):
                 continue
             held = incident.replace(holders=(*incident.holders, node))
-            command = access.shared_argv(node, "kvmha", "incidents", "--keep")
             try:
-                host.run(*command, given=json.dumps(plain(held)), timeout=SHARE_TIMEOUT_S)
+                KEEP_REPORT.call(access, node, held, timeout=SHARE_TIMEOUT_S)
                 store.write_incident(host, held, page.render_html(held))
             except (CommandError, OSError):
                 break
             incidents[name] = held
 
 
-def keep_report(host: Host, text: str) -> Incident:
-    """Write a report that another node has made. Raises UserError if it cannot be parsed, OSError."""
-    try:
-        incident = store.parse_incident(text)
-    except ValueError as error:
-        raise UserError(str(error)) from None
+@KEEP_REPORT.answered_by
+def keep_report(host: Host, incident: Incident) -> Nothing:
+    """Write a report that another node has made. Raises UserError, OSError."""
     if incident.id != _make_id(incident.at, incident.id.partition("-")[2]):
         raise UserError(f"not the id of an incident: {incident.id}")
     store.write_incident(host, incident, page.render_html(incident))
-    return incident
+    return Nothing()

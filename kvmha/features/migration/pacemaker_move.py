@@ -11,10 +11,9 @@ from typing import TYPE_CHECKING, Final, Literal
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.nodes import relayed_messages
 from kvmha.ocf import state_file
 from kvmha.record import Record
-from kvmha.remedy import without_subject
+from kvmha.remedy import parse_subject, without_subject
 from kvmha.resources.virtual_domain import migration_history, started_domains
 from kvmha.tools.libvirt import Libvirt, LibvirtError, Progress
 from kvmha.tools.pacemaker import cib, node_clocks, probes, rest
@@ -327,7 +326,7 @@ class PacemakerMove:
         if last is not None and last.reason and last.at >= self.host.wall_clock() - self.elapsed - 1.0:
             return last.reason
         text = self._read_on_source(state_file.path(migration_history.FAILURE_FILE, self.guest.name))
-        return without_subject(self.guest.name, relayed_messages.parse(text.partition("=")[2].strip()))
+        return without_subject(self.guest.name, parse_subject(text.partition("=")[2].strip()))
 
     def _awaits_restart(self) -> bool:
         """Tell whether the agent has paused the guest for good; kvmha cluster watch then has it restarted."""

@@ -1,4 +1,4 @@
-"""Promote the replicas whose peer is dead, by ``kvmha drbd promote`` on their nodes.
+"""Promote the replicas whose peer is dead, as ``kvmha drbd promote`` does on their nodes.
 
 Invariant: no loss is accepted unasked. Also after a shutdown, the dead node may have been started alone.
 """
@@ -7,13 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from kvmha.actions.replication import stopped_replica
+from kvmha.actions.replication import promote, stopped_replica
 from kvmha.cluster.state.cluster_source import gather_live_snapshot
 from kvmha.host import Host
+from kvmha.nodes import calls
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.nodes.calls import Call, OldNodeError
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.cold_start import was_left_equal, without_command
 from kvmha.policy.data_loss import DataLoss
+from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.resources.drbd import cluster_nodes, local_replica, peer_data_store
 from kvmha.tools.drbd.commands import DEFAULT_CONFIGURATION
@@ -21,6 +24,34 @@ from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from kvmha.tools.pacemaker.cib import Cib, is_true
 
 PROMOTION_TIMEOUT_S = 300.0
+PROMOTION_WAIT_S = 120.0
+
+
+class PromotionRequest(Record):
+    """A replica to look at, and to promote if its loss is accepted."""
+
+    resource: str
+    accepts_loss: bool = False
+
+
+class ReplicaState(Record):
+    """That replica before any promotion."""
+
+    is_promoted: bool
+    is_excluded: bool
+    losses: tuple[DataLoss, ...]
+
+
+PROMOTE = Call("drbd-promote", PromotionRequest, ReplicaState)
+
+
+@PROMOTE.answered_by
+def _answer(host: Host, request: PromotionRequest) -> ReplicaState:
+    check = promote.check_promotion(host, request.resource)
+    is_promoted = check.local.replica.is_promoted
+    if request.accepts_loss and not is_promoted and not check.is_free:
+        promote.promote_with_loss(host, check, timeout=PROMOTION_WAIT_S, report=calls.say)
+    return ReplicaState(is_promoted=is_promoted, is_excluded=bool(check.exclusions), losses=check.losses)
 
 
 def find_left_equal(host: Host) -> set[str]:
@@ -72,12 +103,15 @@ def promote_all(
             report(f"{disk}: is not up on any node (to see what may be lost, run this on a node with a replica)")
         scores = snapshot.replica_scores(disk)
         for node in holders:
-            words = ("kvmha", "drbd", "promote", disk, "--json")
-            check = access.query_json(node, *words, timeout=LOGIN_TIMEOUT_S, ok=(0, 1))
-            losses = check["may_be_lost"]
-            if check["promoted"] or not (check["excluded"] or (losses and not any(map(scores.get, holders)))):
+            try:
+                state = PROMOTE.call(access, node, PromotionRequest(resource=disk), timeout=LOGIN_TIMEOUT_S)
+            except OldNodeError:
+                # The cluster runs by now, and its other guests are not to wait for an upgrade.
+                report(with_remedy(f"{disk}: not checked", advise(f"kvmha drbd promote {disk}", node=node)))
                 continue
-            sentences = [loss["sentence"] for loss in losses] or ["another node has continued without it"]
+            if state.is_promoted or not (state.is_excluded or (state.losses and not any(map(scores.get, holders)))):
+                continue
+            sentences = [loss.sentence for loss in state.losses] or ["another node has continued without it"]
             for sentence in sentences:
                 reported.append(f"{disk} on {node}: {sentence}")
                 report(reported[-1])
@@ -93,7 +127,8 @@ def promote_all(
             elif is_dry_run:
                 report(f"{disk}: would be promoted on {node}")
             else:
-                access.run(node, *words, "--accept-loss", "--confirm", disk, timeout=PROMOTION_TIMEOUT_S, ok=(0, 1))
+                request = PromotionRequest(resource=disk, accepts_loss=True)
+                PROMOTE.call(access, node, request, timeout=PROMOTION_TIMEOUT_S)
                 report(f"{disk}: the data of {node} are used from now on")
     return tuple(reported)
 

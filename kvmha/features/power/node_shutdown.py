@@ -20,7 +20,9 @@ from kvmha.features.power.other_work import OtherWork, start_logged
 from kvmha.features.power.resource_stops import PROMOTED, STALL_S, STEP_LIMIT_S, ResourceStops, is_active, list_own
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.host import CommandError, Host
+from kvmha.nodes import calls
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Nothing
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.replica import PRIMARY, Replica
 from kvmha.policy.shutdown import ATTRIBUTE, UpsState, cut_times, reserve_s
@@ -44,6 +46,12 @@ SHORT_LIMIT_S = 20.0
 
 LEAST_S = 8.0
 """Seconds that a step gets on an empty battery: to give it up would not be better."""
+
+
+@shutdown.SHUT_DOWN.answered_by
+def _answer(host: Host, request: shutdown.ShutdownRequest) -> Nothing:
+    NodeShutdown(host, request, calls.say).run()
+    return Nothing()
 
 
 class NodeShutdown:

@@ -56,7 +56,9 @@ def start_logged(host: Host, *argv: str) -> int:
 
 
 def find_verb(argv: Sequence[str]) -> str:
-    """Return the verb of a process that is the command kvmha; nothing for any other."""
+    """Return the verb of a process that is the command kvmha, or that its call works for; nothing for any other."""
     words = [word for word in argv if not word.startswith("-")]
     is_ours = len(words) > 2 and os.path.basename(words[0]).startswith("python")
-    return words[2] if is_ours and os.path.basename(words[1]) == "kvmha" else ""
+    if not is_ours or os.path.basename(words[1]) != "kvmha":
+        return ""
+    return words[3].partition("-")[0] if words[2] == "at-node" and words[3:] else words[2]

@@ -6,7 +6,6 @@ node leads, the command may be called anywhere and any number of times, and its 
 
 from __future__ import annotations
 
-import json
 import math
 from collections.abc import Callable, Collection
 from functools import partial
@@ -16,13 +15,14 @@ from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.cluster_source import read_applied_description
 from kvmha.errors import UNCHANGED, UserError
 from kvmha.host import CommandError, Host
-from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
+from kvmha.nodes import previous_release
+from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import Call, Nothing, query_protocol
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy.shutdown import ATTRIBUTE, Wave, can_drain, predict_seconds, stop_waves
 from kvmha.record import Record, plain
 from kvmha.remedy import about
-from kvmha.store.decoding import from_plain
 from kvmha.store.files import SHUTDOWN_REQUEST
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
@@ -52,6 +52,9 @@ class ShutdownRequest(Record):
     """How long the battery lasts if the UPS does not tell."""
     others: tuple[str, ...] = ()
     """The nodes on which this one starts the service."""
+
+
+SHUT_DOWN = Call("cluster-shutdown", ShutdownRequest, Nothing)
 
 
 class ShutdownPlan(Record):
@@ -150,7 +153,7 @@ def _read_cluster_name(access: NodeAccess) -> str:
 def _refuse_unreachable(access: NodeAccess, nodes: list[str]) -> None:
     def check(node: str) -> None:
         try:
-            access.run(node, "kvmha", "cluster", "shutdown", "--help", timeout=LOGIN_TIMEOUT_S)
+            query_protocol(access, node)
         except CommandError as error:
             remedy = "check that root can log in there by ssh, and that kvmha is installed there"
             raise UserError(about(node, f"cannot be shut down from here: {error}"), remedy, UNCHANGED) from None
@@ -192,19 +195,10 @@ def service_argv(request: ShutdownRequest) -> tuple[str, ...]:
         "--property=Restart=on-abnormal",
         f"--property=ExecStopPost=-/usr/bin/timeout 5 {leave}",
     )
-    command = ("kvmha", "cluster", "shutdown", "--at-node", json.dumps(plain(request)))
+    # A UPS leaves no time to ask a node for its release, and both take these words.
+    command = previous_release.format_command(SHUT_DOWN.name, plain(request))
     script = f'"$@" 2> /dev/null || systemctl --quiet is-active {UNIT}.service || "$@"'
     return ("sh", "-c", script, "sh", *systemctl.transient_argv(UNIT, *settings, *command))
-
-
-def parse_request(text: str) -> ShutdownRequest:
-    """Read a request from JSON. Raises UserError."""
-    try:
-        return from_plain(ShutdownRequest, json.loads(text))
-    except ValueError as error:
-        raise UserError(
-            f"--at-node: not a valid request: {error} (the option is for kvmha itself: leave it out)"
-        ) from None
 
 
 def query_status(host: Host) -> ClusterStatus | None:

@@ -10,10 +10,9 @@ from kvmha import system_log
 from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.command_frame.frame import step_environment
 from kvmha.actions.guest_config.guest_store import START_TIMEOUT_S
-from kvmha.errors import UserError
+from kvmha.errors import UserError, without_unchanged
 from kvmha.features.site.link import SiteError
 from kvmha.host import CommandError, Host
-from kvmha.nodes import relayed_messages
 from kvmha.policy.secret_names import hide_addresses
 from kvmha.policy.site import SiteSettings
 from kvmha.policy.site_messages import Arrival
@@ -41,7 +40,7 @@ def describe_failure(guest: str, error: Exception) -> Arrival:
     """Return the result of a move that has begun and failed. Another node knows only what it has changed itself."""
     if isinstance(error, UserError):
         error.is_unchanged = False
-    return Arrival(guest=guest, error=relayed_messages.without_unchanged(str(error)))
+    return Arrival(guest=guest, error=without_unchanged(str(error)))
 
 
 def find_hook_error(host: Host, settings: SiteSettings) -> str:

@@ -11,12 +11,11 @@ from kvmha.cluster.description import parsers
 from kvmha.errors import UserError
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError, CommandMissing, Host
-from kvmha.nodes import relayed_messages
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.policy import sent_changes
 from kvmha.policy.site_messages import CLOCK, Reply, Request, clean_text, format_message, parse_message
 from kvmha.record import Record
-from kvmha.remedy import about, join, with_remedy
+from kvmha.remedy import about, join, parse_subject, with_remedy
 from kvmha.tools import ssh
 
 if TYPE_CHECKING:
@@ -132,7 +131,7 @@ class Link:
         if reply.error:
             # A remedy without a place is for the host that has given it.
             remedies = (each if each.node or each.place else each.replace(node=sender) for each in reply.remedies)
-            message = relayed_messages.parse(reply.error, remedies)
+            message = parse_subject(reply.error, remedies)
             raise UserError(message) if reply.is_refused else SiteError(message)
         if reply.site != self.other:
             raise UserError(f"this host belongs to {reply.site or 'no site'} (expected {self.other}: check site.hosts)")

@@ -7,6 +7,7 @@ import ipaddress
 from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
+from kvmha.features.drill.fence_proof import TRY_PATHS, TrialRequest
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import fencing_proof, update_run
@@ -140,10 +141,9 @@ def _find_problem(access: NodeAccess, node: str, before: NodeNetwork) -> str:
 
 def prove_fencing(access: NodeAccess, node: str, others: tuple[str, ...]) -> None:
     """Try all fence devices from a node, and those for it from the other nodes. Raises UserError, CommandError."""
-    command = ("kvmha", "fence", "prove", "--here", "--count", "1")
-    for prover, words in ((node, ()), *((other, ("--node", node)) for other in others)):
-        # 1: a path is not proven. Which one, the cluster's records tell.
-        access.run(prover, *command, *words, timeout=FENCING_LIMIT_S, ok=(0, 1))
+    for prover in (node, *others):
+        request = TrialRequest(count=1, target="" if prover == node else node)
+        TRY_PATHS.call(access, prover, request, timeout=FENCING_LIMIT_S)
     facts = fence_trials.gather_facts(access.host)
     paths = [path for path in fence_trials.fence_paths(facts) if node in (path.node, path.target)]
     now = access.host.wall_clock()

@@ -34,7 +34,7 @@ def networks(host, _folder):
 
 
 def lost_reader(host, *kvmha):
-    pid, fd = host.start_streaming(*kvmha, "drill", "at-node", "watch")
+    pid, fd = host.start_streaming(*kvmha, "at-node", "drill-observe", "{}")
     yield "prints", os.read(fd, 6)
     yield "goes on", host.wait(pid, timeout=0.5)
     os.close(fd)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from types import SimpleNamespace
 
 from kvmha.actions.backup_store.disk_pieces import PROGRAM
@@ -75,7 +76,7 @@ def unshare(process):
     if process.argv[1:6] == ("--mount", "--propagation", "slave", "--", "restic"):
         process.own_mounts = {}
         return become(process, process.argv[5:])
-    if process.argv[-1] != PROGRAM:
+    if os.path.basename(process.argv[-1]) != os.path.basename(PROGRAM):
         raise NotPlayed(f"a namespace for {process.argv}")
     order = json.loads(process.read_input())
     root = Folder()

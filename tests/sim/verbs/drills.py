@@ -75,5 +75,5 @@ CASES = [
     make_case("migrate --guest db1", points=2),
     make_case("drain --node n2", points=2),
     Case("drill abort", is_undrained, with_dead_runner, fails_with_two=True, points=4),
-    Case("drill at-node guard", is_undrained, with_dead_runner, fails_with_two=True, points=4),
+    Case("at-node drill-guard-runner {}", is_undrained, with_dead_runner, fails_with_two=True, points=4),
 ]

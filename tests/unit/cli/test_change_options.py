@@ -32,8 +32,7 @@ def commands(parser=None, words=()):
     if parser.get_default("handler"):
         yield " ".join(words), parser._option_string_actions
     for name, below in parser.verbs.choices.items() if parser.verbs else ():
-        if name != "at-node":
-            yield from commands(below, (*words, name))
+        yield from commands(below, (*words, name))
 
 
 def test_a_command_has_both_options_or_changes_nothing():

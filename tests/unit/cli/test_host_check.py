@@ -13,10 +13,10 @@ from kvmha.host import CommandMissing
 from kvmha.policy.host_facts import GuestDisk, HostFacts, StorageLayer
 from kvmha.policy.node_facts import NodeFacts
 from kvmha.record import plain
-from kvmha.tools import ssh
 from kvmha.tools.block import fio
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import cib
+from tests import replies
 from tests.fake_psutil import use_fake_psutil
 from tests.fakes import HANGS
 from tests.unit.cli.test_cluster_check import Node
@@ -66,11 +66,8 @@ def test_other_nodes_are_asked_by_ssh_and_compared(capsys):
     layer = StorageLayer(kind="nfs", name="nas:/old", identity="old", is_endless=True)
     disk = GuestDisk(definition="/etc/kvmha/guests/web1.xml", target="vda", layers=(layer,))
     facts = NodeFacts(node="n2", host=HostFacts(disks=(disk,), running=()))
-    for name, options, answer in (
-        ("n2", ("--format", "2"), json.dumps(plain(facts))),
-        ("n3", ("--format", "2"), (255, "", "no route")),
-    ):
-        host.commands[ssh.argv(name, "kvmha", "cluster", "facts", "--host", "--node", name) + options] = answer
+    host.commands[replies.argv("n2", "host-facts")] = replies.answer(plain(facts))
+    host.commands[replies.argv("n3", "host-facts")] = (255, "", "no route")
     assert run("--json", "--via", "n2, n3", host=host) == 1
     told = json.loads(capsys.readouterr().out)
     assert [(each["rule"], each["chain"]) for each in told["findings"]] == [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.host import CommandError, CommandFailed, Host
+from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.tools import ssh
 from tests.fakes import FakeHost
@@ -22,15 +22,6 @@ def test_an_interactive_command_for_another_node_goes_by_ssh() -> None:
     access = NodeAccess(host, "n1")
     assert [access.run_interactive(node, "kvmha", "a b") for node in ("n1", "n2")] == [4, 4]
     assert ran == [("kvmha", "a b"), ssh.argv("n2", "kvmha", "a b")]
-
-
-@pytest.mark.parametrize(("answer", "error"), [("text", CommandError), ((1, "", "broken"), CommandFailed)])
-def test_output_that_is_not_json_is_an_error(answer, error) -> None:
-    host = FakeHost()
-    host.commands[ssh.argv("n2", "kvmha")] = answer
-    with pytest.raises(CommandError) as raised:
-        NodeAccess(host, "n1").query_json("n2", "kvmha", timeout=1, ok=None)
-    assert type(raised.value) is error
 
 
 BUSY = (255, "", "Connection timed out during banner exchange\r\nConnection to 10.77.0.12 port 22 timed out\r\n")

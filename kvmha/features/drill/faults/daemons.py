@@ -15,8 +15,10 @@ from kvmha.features.drill.faults.plan import (
     stop_background_argv,
 )
 from kvmha.host import SIGKILL, Host
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy.formats import format_list
 from kvmha.policy.guest import GuestIdentity
+from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.store.files import KILLED_AGENT
 from kvmha.tools.linux import processes
@@ -85,9 +87,36 @@ def _plan_daemon_stop(name: str) -> Callable[[Host, Fault], FaultPlan]:
     )
 
 
+class AgentAction(Record):
+    """The action in which a guest's agent is to be killed."""
+
+    guest: str
+    action: str
+
+
+class KillTime(Record):
+    """When that was, in seconds since the epoch; None if it has not happened in this drill."""
+
+    at: float | None
+
+
+KILL_AGENT = Call("drill-kill-agent", AgentAction, KillTime)
+KILL_TIME = Call("drill-kill-time", Nothing, KillTime)
+
+
+@KILL_AGENT.answered_by
+def _answer_kill(host: Host, request: AgentAction) -> KillTime:
+    return KillTime(at=kill_agent_in_action(host, request.guest, request.action))
+
+
+@KILL_TIME.answered_by
+def _answer_kill_time(host: Host, _request: Nothing) -> KillTime:
+    return KillTime(at=read_kill_time(host))
+
+
 def _plan_agent_kill(action: str) -> Callable[[Host, Fault], FaultPlan]:
     def plan(host: Host, fault: Fault) -> FaultPlan:
-        argv = (kvmha_path(host), "drill", "at-node", "hunt", "--guest", fault.name_of_guest, "--action", action)
+        argv = KILL_AGENT.format_command(AgentAction(guest=fault.name_of_guest, action=action), kvmha_path(host))
         return FaultPlan(
             act=background_argv(fault, *argv),
             undo=(stop_background_argv(),),

@@ -5,7 +5,7 @@ The kernel ends the memory's first when it has to end somebody, and systemd ends
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from kvmha.errors import UserError
 from kvmha.features.drill.faults import corosync_links as of_links
@@ -20,7 +20,9 @@ from kvmha.features.drill.faults.plan import (
 from kvmha.features.drill.faults.storage import MOUNTS, SHARED_SPACE, find_file_system
 from kvmha.host import Host
 from kvmha.nodes import own_name
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy.units import KIB, MIB
+from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.linux import capacity, meminfo
 
@@ -49,6 +51,17 @@ RETRY_S = 0.001
 """How long to wait where the kernel takes no more packets for a moment."""
 
 
+class Load(Record):
+    """What a program takes from this node until it is ended."""
+
+    mebibytes: int = 0
+    addresses: tuple[str, ...] = ()
+
+
+ALLOCATE_MEMORY = Call("drill-allocate-memory", Load, Nothing)
+SEND_PACKETS = Call("drill-send-packets", Load, Nothing)
+
+
 def _cpu(host: Host, fault: Fault) -> FaultPlan:
     count = PER_PROCESSOR * capacity.count_processors()
     return FaultPlan(
@@ -64,7 +77,7 @@ def _memory(host: Host, fault: Fault) -> FaultPlan:
     size = fault.size_mib or free - max(SPARED_MIB, total // 10)
     if not 0 < size < free:
         raise UserError(about(own_name(host), f"only {free} MiB of memory free (choose an amount with --size MiB)"))
-    argv = (kvmha_path(host), "drill", "at-node", "load", "--memory", str(size))
+    argv = ALLOCATE_MEMORY.format_command(Load(mebibytes=size), kvmha_path(host))
     return FaultPlan(
         act=background_argv(fault, *argv, properties=("--property=OOMScoreAdjust=1000",)),
         undo=(stop_background_argv(),),
@@ -99,7 +112,7 @@ def _network(host: Host, fault: Fault) -> FaultPlan:
     peers = of_links.find_peers(host, fault.links)
     if not peers:
         raise UserError(about(own_name(host), "corosync.conf has no other node to send to"))
-    argv = (kvmha_path(host), "drill", "at-node", "load", *(f"--send-to={address}" for address in peers))
+    argv = SEND_PACKETS.format_command(Load(addresses=tuple(peers)), kvmha_path(host))
     return FaultPlan(
         act=background_argv(fault, *argv),
         undo=(stop_background_argv(),),
@@ -107,19 +120,22 @@ def _network(host: Host, fault: Fault) -> FaultPlan:
     )
 
 
-def allocate_memory(host: Host, mebibytes: int) -> None:
+@ALLOCATE_MEMORY.answered_by
+def allocate_memory(host: Host, load: Load) -> Nothing:
     """Allocate some MiB of memory, write to every page, and hold it."""
-    held = [bytearray(b"\1") * MIB for _ in range(mebibytes)]
+    held = [bytearray(b"\1") * MIB for _ in range(load.mebibytes)]
     while held:
         host.sleep(1.0)
+    return Nothing()
 
 
-def send_packets(host: Host, addresses: Sequence[str]) -> None:
+@SEND_PACKETS.answered_by
+def send_packets(host: Host, load: Load) -> Nothing:
     """Send packets to all of these addresses at full speed."""
     import socket
 
     sockets = []
-    for address in addresses:
+    for address in load.addresses:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         sockets.append((socket.socket(family, socket.SOCK_DGRAM), (address, DISCARD_PORT)))
     while sockets:
@@ -130,6 +146,7 @@ def send_packets(host: Host, addresses: Sequence[str]) -> None:
             except OSError:
                 # The queue is full, or nobody answers for the address.
                 host.sleep(RETRY_S)
+    return Nothing()
 
 
 PLANS: dict[str, Callable[[Host, Fault], FaultPlan]] = {

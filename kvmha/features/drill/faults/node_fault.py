@@ -22,6 +22,7 @@ from kvmha.features.drill.faults.plan import (
 )
 from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import own_name
+from kvmha.nodes.calls import Call, Nothing
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.file_row import File
@@ -157,6 +158,20 @@ def _read_state(host: Host, file: File | None) -> Any:
         raise UserError(f"{error}; a drill's fault may still be active ({remedy})") from None
 
 
+class Reverted(Record):
+    """The name of the fault that a node has reverted, if it had one."""
+
+    undone: tuple[str, ...]
+
+
+REVERT = Call("drill-revert", Nothing, Reverted)
+
+
+@REVERT.answered_by
+def _answer_revert(host: Host, _request: Nothing) -> Reverted:
+    return Reverted(undone=revert_fault(host))
+
+
 def revert_fault(host: Host) -> tuple[str, ...]:
     """Revert the fault on this node, if there is one; return its name. Raises CommandError if that fails.
 
@@ -191,10 +206,7 @@ def _set_timer(host: Host, fault: Fault) -> None:
         "--timer-property=AccuracySec=100ms",
         "--property=Restart=on-failure",
         f"--property=RestartSec={RETRY_S}",
-        kvmha_path(host),
-        "drill",
-        "at-node",
-        "undo",
+        *REVERT.format_command(Nothing(), kvmha_path(host)),
         timeout=COMMAND_TIMEOUT_S,
     )
 

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
-
 from kvmha.cli.main import main
-from kvmha.tools import drbd, ssh
+from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, promotion_constraints
+from tests import replies
 from tests.fakes import FakeHost
 
 COMMON = "66389A5C7B517562"
@@ -17,7 +16,7 @@ DISCARD = ("drbdadm", "connect", "--discard-my-data", "r1")
 WHOLE = ("drbdadm", "invalidate", "r1")
 VERIFY = ("drbdadm", "verify", "r1")
 FORCE = ("drbdsetup", "primary", "0", "--force")
-ASK = ssh.argv("n2", "kvmha", "drbd", "status", "r1", "--here", "--json")
+ASK = replies.argv("n2", "drbd-replica")
 DUMP = """<config><resource name="r1">
 <host name="n1"><volume vnr="0"><device minor="0">/dev/drbd0</device><disk>/dev/b</disk></volume></host>
 <host name="n2"><volume vnr="0"><device minor="0">/dev/drbd0</device><disk>/dev/b</disk></volume></host>
@@ -78,7 +77,7 @@ class Node(FakeHost):
         self.out_of_sync = 7168
         self.peer_disk = "Outdated"
         self.files["/var/lib/kvmha/drbd/r1"] = b"node x Secondary 540.0 0\npeer n2 parted Primary 540.0 540.0\n"
-        self.commands[ASK] = lambda: (1, json.dumps({"resources": [{"side": self.other}]}), "")
+        self.commands[ASK] = lambda: replies.answer(self.other)
 
     other = {  # noqa: RUF012
         "node": "n2", "resource": "r1", "role": "Primary", "disks": ["UpToDate"], "connections": ["StandAlone"],

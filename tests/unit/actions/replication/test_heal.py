@@ -8,6 +8,7 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.tools import ssh
+from tests import replies
 from tests.unit.actions.replication.drbd_node import (
     ASK,
     COMMON,
@@ -20,14 +21,13 @@ from tests.unit.actions.replication.drbd_node import (
     run,
 )
 
-DONE = json.dumps({"open_commands": []})
+DONE = replies.answer({"open_commands": []})
 DISCONNECT = ("drbdadm", "disconnect", "r1")
 REFUSED = (10, "", "r1: Failure: (162) Invalid configuration request")
 ACCOUNT = "/var/lib/kvmha/drbd/r1"
 
 
-def on_n2(victim):
-    return ssh.argv("n2", "kvmha", "drbd", "heal", "r1", "--discard", victim, "--here", "--confirm", "r1", "--json")
+ON_N2 = replies.argv("n2", "drbd-heal")
 
 
 def test_heal_explains_both_sides_and_does_nothing_by_itself(host, capsys):
@@ -46,11 +46,10 @@ def test_heal_explains_both_sides_and_does_nothing_by_itself(host, capsys):
 def test_heal_gives_up_this_side_tells_the_other_one_and_waits(host, capsys):
     host.parts()
     host.commands[DISCARD] = host.meets
-    again = "kvmha drbd heal r1 --discard n1 --here --confirm r1"
-    host.commands[ssh.argv("n2", *again.split(), "--json")] = DONE
+    host.commands[ON_N2] = DONE
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1") == 0
     out = capsys.readouterr().out
-    assert host.ran.index(ssh.argv("n2", *again.split(), "--json")) < host.ran.index(DISCARD)
+    assert host.ran.index(ON_N2) < host.ran.index(DISCARD)
     assert "peer n2 ahead" in host.read("/var/lib/kvmha/drbd/r1"), "a crash now must not bring these data back"
     assert "5.0 MiB/s" in out
     assert out.splitlines()[-1] == "r1: up to date on all nodes"
@@ -62,8 +61,7 @@ def test_where_drbd_takes_the_side_that_is_given_up_for_the_newer_one_the_disk_i
     host.other = {**host.other, "current": [COMMON], "base": ["343DA325C5F29A78"], "went_on": True}
     host.commands[WHOLE] = ""
     host.commands[DISCARD] = host.meets
-    again = "kvmha drbd heal r1 --discard n1 --here --confirm r1 --whole"
-    host.commands[ssh.argv("n2", *again.split(), "--json")] = DONE
+    host.commands[ON_N2] = DONE
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1") == 0
     assert "n1 and n2: split brain: both were written since the split" in capsys.readouterr().out
     assert host.ran.index(WHOLE) < host.ran.index(DISCARD)
@@ -84,7 +82,7 @@ def test_what_cannot_be_done_on_the_other_side_is_printed(host, capsys):
     printed = capsys.readouterr()
     assert "run this on n2 as well: kvmha drbd heal r1 --discard n1 --here --confirm r1" in printed.out
     assert "n2: not seen from here" in printed.out
-    assert "n2: cannot reach it" in printed.err
+    assert "n2: no usable answer" in printed.err
 
 
 @pytest.mark.parametrize(
@@ -111,8 +109,7 @@ def test_heal_waits_until_drbd_has_given_the_connection_up_of_which_it_tells_alr
     host.peer_disk = "DUnknown"
     host.after(2.0, lambda: host.__dict__.update(connection="StandAlone", peer_disk="Outdated"))
     host.commands[DISCARD] = host.meets
-    again = "kvmha drbd heal r1 --discard n1 --here --confirm r1"
-    host.commands[ssh.argv("n2", *again.split(), "--json")] = DONE
+    host.commands[ON_N2] = DONE
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1") == 0
     assert "n1: Secondary, UpToDate, StandAlone" in capsys.readouterr().out
     assert DISCARD in host.ran
@@ -128,7 +125,7 @@ def test_an_outdated_side_without_a_generation_can_be_kept_if_it_has_refused_a_c
 
 
 def test_sides_that_are_connected_are_left_alone(host, capsys):
-    host.commands[ASK] = json.dumps({"resources": [{"side": {**host.other, "connections": ["Connected"]}}]})
+    host.commands[ASK] = replies.answer({**host.other, "connections": ["Connected"]})
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1") == 2
     assert "nothing to discard" in capsys.readouterr().err
 
@@ -155,7 +152,7 @@ def test_json_is_one_object_whatever_is_done(host, capsys):
     assert run(host, "heal", "r1", "--discard", "n2", "--confirm", "r1", "--json") == 2
     assert json.loads(capsys.readouterr().out)["discard"] is None
     host.commands[DISCARD] = host.meets
-    host.commands[on_n2("n1")] = DONE
+    host.commands[ON_N2] = DONE
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1", "--json") == 0
     result = json.loads(capsys.readouterr().out)
     assert (result["dry_run"], result["discard"], result["sides"]["n1"]["current"]) == (False, "n1", [ONE])
@@ -164,9 +161,9 @@ def test_json_is_one_object_whatever_is_done(host, capsys):
 @pytest.mark.parametrize(
     ("answer", "line"),
     [
-        pytest.param('{"open_commands": []}', "n2: discards its changes, and waits for its peer", id="done"),
+        pytest.param(DONE, "n2: discards its changes, and waits for its peer", id="done"),
         pytest.param(
-            json.dumps({"open_commands": [{"node": "n2", "command": "drbdadm connect r1:n3"}]}),
+            replies.answer({"open_commands": [{"node": "n2", "command": "drbdadm connect r1:n3"}]}),
             "n2: once it is connected to its peer, run on n2: drbdadm connect r1:n3",
             id="open-command",
         ),
@@ -176,7 +173,7 @@ def test_the_answer_of_the_other_node_is_passed_on(host, capsys, answer, line):
     host.parts()
     host.other = {**host.other, "role": "Secondary"}
     host.commands[CONNECT] = ""
-    host.commands[on_n2("n2")] = answer
+    host.commands[ON_N2] = answer
     assert run(host, "heal", "r1", "--discard", "n2", "--confirm", "r1", "--no-wait") == 0
     assert capsys.readouterr().out.splitlines()[-1] == line
 
@@ -196,10 +193,10 @@ class TestFailedDisconnect:
 
         host.commands[ssh.argv("n2", *DISCONNECT)] = CommandTimeout if failure is CommandTimeout else disconnect
         host.commands[CONNECT] = ""
-        host.commands[on_n2("n2")] = DONE
+        host.commands[ON_N2] = DONE
         account = host.files[ACCOUNT]
         code = run(host, "heal", "r1", "--discard", "n2", "--confirm", "r1", "--no-wait")
-        done = {CONNECT in host.ran, on_n2("n2") in host.ran, host.files[ACCOUNT] != account}
+        done = {CONNECT in host.ran, ON_N2 in host.ran, host.files[ACCOUNT] != account}
         assert len(done) == 1, "all or nothing"
         return code, done.pop()
 
@@ -208,7 +205,7 @@ class TestFailedDisconnect:
         host.commands["drbdadm", "dump-xml", "r1"] = DUMP.replace("</resource>", third)
         for peer in ("n2", "n3"):
             host.commands["drbdadm", "get-gi", f"r1:{peer}"] = host.commands["drbdadm", "get-gi", "r1"]
-        host.commands[ssh.argv("n3", "kvmha", "drbd", "status", "r1", "--here", "--json")] = CommandTimeout
+        host.commands[replies.argv("n3", "drbd-replica")] = CommandTimeout
         for peer in ("n1", "n3"):
             host.commands[ssh.argv("n2", "drbdadm", "disconnect", f"r1:{peer}")] = REFUSED
 
@@ -270,7 +267,7 @@ def test_a_side_that_is_promoted_after_the_check_keeps_its_data(host, capsys):
     account = host.files[ACCOUNT]
     host.commands[DISCONNECT] = lambda: host.__dict__.update(connection="StandAlone", role="Primary") or ""
     host.commands[DISCARD] = ""
-    host.commands[on_n2("n1")] = DONE
+    host.commands[ON_N2] = DONE
     assert run(host, "heal", "r1", "--discard", "n1", "--confirm", "r1", "--no-wait") != 0
     assert "promoted on this node" in capsys.readouterr().err
     assert (DISCARD in host.ran, host.files[ACCOUNT]) == (False, account)

@@ -16,12 +16,12 @@ from kvmha.errors import UserError
 from kvmha.features.drill import faults, preparation
 from kvmha.host import SIGTERM
 from kvmha.store.files import DRILL_FAULT, DRILL_RUNNER
-from kvmha.tools import ssh
+from tests import replies
 from tests.fakes import FakeHost
 
 RUNNER = 4711
 CUT = DrillOrder(drill="link-cut", node="n2", link="1", hold_s=20.0)
-AT_NODE = ssh.argv("n2", "kvmha", "drill", "at-node", "undo")
+AT_NODE = replies.argv("n2", "drill-revert")
 DRILL = ("/usr/bin/python3", "/usr/bin/kvmha", "drill", "run", "link-cut", "--node", "n2")
 PROVE = ("/usr/bin/python3", "/usr/bin/kvmha", "fence", "prove", "--node", "n2", "--power-cycle")
 
@@ -34,7 +34,7 @@ class Node(FakeHost):
         self.files["/proc/sys/kernel/hostname"] = b"n1\n"
         self.files[DRILL_RUNNER.path] = str(RUNNER).encode()
         self.processes[RUNNER] = words
-        self.commands[AT_NODE] = '{"undone": ["link-cut"]}'
+        self.commands[AT_NODE] = replies.answer({"undone": ["link-cut"]})
 
     def wall_clock(self):
         return self.clock

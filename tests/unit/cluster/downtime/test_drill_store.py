@@ -12,13 +12,13 @@ from kvmha.features.drill import orphaned, revert
 from kvmha.host import SIGTERM
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.failover_timeline import Moment
-from kvmha.tools import ssh
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
+from tests import replies
 from tests.fakes import FakeHost
 
 CUT = DrillOrder(drill="link-cut", node="n2", link="1", hold_s=20.0)
 DRAIN = DrillOrder(drill="drain", node="n2")
-AT_NODE = ssh.argv("n2", "kvmha", "drill", "at-node", "undo")
+AT_NODE = replies.argv("n2", "drill-revert")
 STANDBY = """<crm_mon><summary><current_dc present="true" with_quorum="true"/></summary><nodes>
 <node name="n2" online="true" unclean="false" standby="%s"/></nodes><resources/></crm_mon>"""
 
@@ -48,7 +48,7 @@ class Node(FakeHost):
 def host():
     host = Node()
     host.files["/proc/sys/kernel/hostname"] = b"n1\n"
-    host.commands[AT_NODE] = '{"undone": ["link-cut"]}'
+    host.commands[AT_NODE] = replies.answer({"undone": ["link-cut"]})
     host.commands[cib.query_argv()] = "<cib><configuration/><status/></cib>"
     return host
 
@@ -84,7 +84,7 @@ def test_a_node_that_cannot_be_asked_is_tried_until_its_own_timer_has_long_done_
         orphaned.revert_orphaned(NodeAccess(host, "n1"))
     assert host.clock - began > CUT.hold_s + 5
     assert drill_store.find_unfinished(host), "the next command tries again"
-    host.after(30.0, lambda: host.commands.update({AT_NODE: '{"undone": []}'}))
+    host.after(30.0, lambda: host.commands.update({AT_NODE: replies.answer({"undone": []})}))
     assert len(orphaned.revert_orphaned(NodeAccess(host, "n1"))) == 1
 
 

@@ -26,6 +26,7 @@ from kvmha.features.drill.context import DrillInputs
 from kvmha.nodes.access import NodeAccess
 from kvmha.store.files import DRILL_RECORDS
 from kvmha.tools.pacemaker import cib, crm_mon
+from tests import replies
 from tests.fakes import FakeHost
 
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
@@ -136,13 +137,15 @@ class ScriptedHost(FakeHost):
         node, words = (argv[-2].removeprefix("ssh://"), shlex.split(argv[-1])) if argv[0] == "ssh" else ("n1", argv)
         if node == "n2" and not scene.is_online:
             return NO_ROUTE
-        verb = words[3] if words[0] == "kvmha" else words[0]
-        if verb in ("strike", "undo", "sh"):
+        verb = words[2] if words[0] == "kvmha" else words[0]
+        if verb in ("drill-inject", "drill-revert", "sh"):
             self._note(verb, node)
         answers = {
-            "strike": json.dumps({"at": self.clock, "said": "done"}), "undo": '{"undone": ["it"]}',
-            "hunted": json.dumps({"at": self.clock}), "systemctl": "running\n",
-        }  # fmt: skip
+            "drill-inject": replies.answer({"at": self.clock, "said": "done"}),
+            "drill-revert": replies.answer({"undone": ["it"]}),
+            "drill-kill-time": replies.answer({"at": self.clock}),
+            "systemctl": "running\n",
+        }
         return self.refusals.get((verb, node), answers.get(verb, ""))
 
 

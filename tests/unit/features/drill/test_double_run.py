@@ -51,6 +51,7 @@ class Nodes:
 @pytest.fixture
 def host(monkeypatch):
     monkeypatch.setattr(double_run, "ObserverStreams", Nodes)
+    monkeypatch.setattr(double_run, "refuse_old_nodes", lambda _access, _nodes: None)
     host = Node()
     host.files["/proc/sys/kernel/hostname"] = b"n1\n"
     host.files[corosync_conf.PATH] = CONF

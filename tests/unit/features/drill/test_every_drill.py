@@ -18,6 +18,7 @@ from kvmha.features.drill.faults import node_fault, storage
 from kvmha.features.drill.faults.plan import WORK_UNIT
 from kvmha.nodes.access import NodeAccess
 from kvmha.store.files import DRILL_TABLE, RUN
+from tests import replies
 from tests.fakes import FakeHost
 from tests.places import FAULT_STATES
 from tests.unit.features.drill.faults.test_node_fault import Node, changes, struck
@@ -39,10 +40,12 @@ def test_it_passes_on_what_it_should_lead_to(name):
     assert (outcome.result, outcome.breaches) == (PASSED, ()), (outcome.message, outcome.log)
     assert host.states == [drill_store.STRIKING, drill_store.STRUCK, drill_store.UNDONE]
     if drill.made_by == AT_NODE:
-        assert host.list_asked("strike") == targets
+        assert host.list_asked("drill-inject") == targets
         # A node that boots has forgotten its fault.
         is_gone = drill.leads_to in (FENCED, LEFT)
-        assert sorted(host.list_asked("undo")) == sorted(node for node in targets if node != "n2" or not is_gone)
+        assert sorted(host.list_asked("drill-revert")) == sorted(
+            node for node in targets if node != "n2" or not is_gone
+        )
     assert host.list_asked("on") == ["n2"] * (drill.leads_to == LEFT and name != catalogue.ROLLING_REBOOT)
 
 
@@ -87,7 +90,7 @@ def test_from_its_first_request_to_its_last_its_record_has_the_next_command_reve
         later = ScriptedHost()
         later.files = files
         assert len(orphaned.revert_orphaned(NodeAccess(later, "n1"))) == 1
-        assert sorted(later.list_asked("undo")) == sorted(make_order(name).targets)
+        assert sorted(later.list_asked("drill-revert")) == sorted(make_order(name).targets)
         assert not drill_store.find_unfinished(later)
 
 
@@ -126,15 +129,15 @@ def test_whenever_a_node_s_own_half_dies_its_timer_has_the_commands_that_revert_
 def test_a_node_s_fence_devices_are_reached_again_before_it_may_have_to_be_switched_on():
     host = ScriptedHost({0: Scene(is_online=False, power="off")})
     revert.revert_fault(NodeAccess(host, "n1"), make_order(catalogue.SELF_FENCING))
-    assert host.requests == [("undo", "n3"), ("undo", "n1"), ("on", "n2")]
+    assert host.requests == [("drill-revert", "n3"), ("drill-revert", "n1"), ("on", "n2")]
 
 
 def test_a_node_that_fails_to_revert_keeps_nobody_else_from_it():
     host = ScriptedHost()
-    host.refusals["undo", "n3"] = (2, "", "nft: Device or resource busy")
+    host.refusals["drill-revert", "n3"] = replies.refusal("nft: Device or resource busy")
     with pytest.raises(UserError, match="n3: cannot request the revert of partition"):
         revert.revert_fault(NodeAccess(host, "n1"), make_order(catalogue.PARTITION))
-    assert list(dict.fromkeys(host.list_asked("undo"))) == ["n3", "n1", "n2"]
+    assert list(dict.fromkeys(host.list_asked("drill-revert"))) == ["n3", "n1", "n2"]
 
 
 @pytest.mark.parametrize(
@@ -160,5 +163,5 @@ def test_what_a_reboot_does_not_revert_is_reverted_after_it_and_whoever_gave_the
     assert faults.revert_fault(node) == (catalogue.SPLIT_BRAIN,)
     host = ScriptedHost({0: Scene(is_online=False), 50: Scene()})
     revert.revert_fault(NodeAccess(host, "n1"), make_order(catalogue.SPLIT_BRAIN))
-    assert host.requests[2:] == [("undo", "n2"), ("sh", "n3"), ("sh", "n2"), ("sh", "n1")]
+    assert host.requests[2:] == [("drill-revert", "n2"), ("sh", "n3"), ("sh", "n2"), ("sh", "n1")]
     assert host.ran[-1] == ("sh", "-c", storage.ADJUST)

@@ -12,15 +12,15 @@ from kvmha.errors import UserError
 from kvmha.features.drill import orphaned, revert
 from kvmha.nodes.access import NodeAccess
 from kvmha.store.files import DRILL_UNDER_WAY
-from kvmha.tools import ssh
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
+from tests import replies
 from tests.fakes import FakeHost
 from tests.unit.cluster.downtime.test_drill_store import STANDBY, outcome
 
 DRAIN = DrillOrder(drill="drain", node="n2")
 CUT = DrillOrder(drill="link-cut", node="n2", link="1", hold_s=20.0)
 USE = crm_attribute.standby_argv("n2", is_on=False)
-AT_NODE = ssh.argv("n2", "kvmha", "drill", "at-node", "undo")
+AT_NODE = replies.argv("n2", "drill-revert")
 
 
 class Node(FakeHost):
@@ -30,7 +30,7 @@ class Node(FakeHost):
         super().__init__()
         self.dies_at = 0.0
         self.files["/proc/sys/kernel/hostname"] = b"n1\n"
-        self.commands[AT_NODE] = '{"undone": ["link-cut"]}'
+        self.commands[AT_NODE] = replies.answer({"undone": ["link-cut"]})
         self.commands[cib.query_argv()] = "<cib><configuration/><status/></cib>"
         self.commands[crm_mon.ARGV] = STANDBY % "true"
         self.commands[USE] = ""
@@ -78,15 +78,15 @@ def test_what_cannot_be_undone_yet_is_tried_again(host):
     """systemd starts it again when it fails: after a boot the cluster takes its time."""
     drill_store.record_step(host, "d1", drill_store.STRUCK, DRAIN)
     host.commands[cib.query_argv()] = (102, "", "Could not connect")
-    assert main(["drill", "at-node", "guard"], host) == 2
+    assert main(["at-node", "drill-guard-runner", "{}"], host) == 2
     assert DRILL_UNDER_WAY.path in host.files
     host.commands[cib.query_argv()] = "<cib><configuration/><status/></cib>"
-    assert main(["drill", "at-node", "guard"], host) == 0
+    assert main(["at-node", "drill-guard-runner", "{}"], host) == 0
     assert USE in host.ran
     assert DRILL_UNDER_WAY.path not in host.files
 
 
-@pytest.mark.parametrize("words", [["drill", "list"], ["drill", "history"], ["drill", "at-node", "guard"]])
+@pytest.mark.parametrize("words", [["drill", "list"], ["drill", "history"], ["at-node", "drill-guard-runner", "{}"]])
 def test_a_node_that_is_off_for_days_is_not_switched_on_by_the_way(host, capsys, words):
     """It may have been opened meanwhile, or be in standby for its maintenance."""
     drill_store.record_step(host, "d1", drill_store.STRUCK, DRAIN)

@@ -14,7 +14,7 @@ from kvmha.cluster.state.fence_trials import PowerUnknown
 from kvmha.errors import UserError
 from kvmha.features.drill import revert, runner
 from kvmha.host import CommandError
-from kvmha.tools import ssh
+from tests import replies
 from tests.unit.features.drill.scenes import (
     EXPECTED,
     NO_ROUTE,
@@ -29,9 +29,9 @@ from tests.unit.features.drill.scenes import (
 FAILED = """<node_state uname="n2"><lrm><lrm_resources><lrm_resource id="web1">
 <lrm_rsc_op id="web1_last_failure_0" operation="monitor" interval="10000" rc-code="1" last-rc-change="5"/>
 </lrm_resource></lrm_resources></lrm></node_state>"""
-UNDO = ssh.argv("n2", "kvmha", "drill", "at-node", "undo")
+UNDO = replies.argv("n2", "drill-revert")
 
-REVERTED = [("strike", "n2"), ("undo", "n2")]
+REVERTED = [("drill-inject", "n2"), ("drill-revert", "n2")]
 
 
 def test_a_link_is_cut_held_healed_and_nobody_was_disturbed():
@@ -87,7 +87,7 @@ def test_what_never_comes_ends_it_by_its_time_limit_and_is_said(scenes, message)
 
 def test_a_node_that_does_not_answer_for_the_revert_is_an_error():
     host = ScriptedHost()
-    host.refusals["undo", "n2"] = NO_ROUTE
+    host.refusals["drill-revert", "n2"] = NO_ROUTE
     outcome = make_runner(host).run()
     assert outcome.result == ERROR
     assert "n2: cannot request the revert of link-cut" in outcome.message
@@ -155,7 +155,7 @@ def test_who_ends_it_from_outside_has_it_undone_however_often_he_tries(number):
     """A connection that breaks sends SIGHUP, an impatient person more than one ^C."""
     host = ScriptedHost()
     host.after(5.0, lambda: os.kill(os.getpid(), number))
-    host.on_request = lambda verb, _node: verb == "undo" and os.kill(os.getpid(), number)
+    host.on_request = lambda verb, _node: verb == "drill-revert" and os.kill(os.getpid(), number)
     outcome = make_runner(host, hold_s=100.0).run()
     assert (outcome.result, outcome.message, host.requests) == (ABORTED, "interrupted", REVERTED)
     assert outcome.took_s < 60
@@ -171,7 +171,7 @@ def test_a_runner_cannot_be_sent_to_sleep():
 @pytest.mark.parametrize("number", SIGNALS)
 def test_an_interrupt_while_it_is_undone_is_heard_when_that_is_done(number):
     host = ScriptedHost()
-    host.on_request = lambda verb, _node: verb == "undo" and os.kill(os.getpid(), number)
+    host.on_request = lambda verb, _node: verb == "drill-revert" and os.kill(os.getpid(), number)
     outcome = make_runner(host).run()
     assert (outcome.result, outcome.message, host.requests) == (ABORTED, "interrupted", REVERTED)
     assert host.states[-1] == drill_store.UNDONE
@@ -221,7 +221,7 @@ def test_a_node_that_takes_half_a_minute_to_log_in_is_waited_for(monkeypatch):
 
 def test_a_target_that_refuses_ends_it_with_the_reason():
     host = ScriptedHost()
-    host.refusals["strike", "n2"] = (2, "", "no link 1")
+    host.refusals["drill-inject", "n2"] = replies.refusal("no link 1")
     outcome = make_runner(host).run()
     assert (outcome.result, outcome.moments) == (ERROR, ())
     assert "no link 1" in outcome.message

@@ -7,8 +7,7 @@ import json
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.errors import UserError
-from kvmha.features.incidents import store, writer
+from kvmha.features.incidents import store
 from kvmha.features.incidents.store import Incident
 from kvmha.record import plain
 from tests.fakes import FakeHost
@@ -67,6 +66,5 @@ def test_on_a_node_without_reports_the_command_says_so(capsys):
 )
 def test_only_a_report_is_taken_from_another_node(text):
     host = FakeHost()
-    with pytest.raises(UserError):
-        writer.keep_report(host, text)
+    assert main(["at-node", "incidents-keep", text], host) == 2
     assert host.files == {}

@@ -163,7 +163,7 @@ def test_how_it_is_undone_and_the_timer_are_there_before_it_is_made(name):
     assert made.at - host.clock in (0, faults.ANSWER_DELAY_S)
     timer = next(argv for argv in host.ran if f"--unit={UNIT}" in argv)
     assert f"--on-active={20 + GRACE_S:g}" in timer
-    assert timer[-3:] == ("drill", "at-node", "undo")
+    assert timer[-3:] == ("at-node", "drill-revert", "{}")
     act = changes(host)[0]
     assert host.ran.index(timer) < host.ran.index(act)
     assert host.state_at[act]
@@ -241,7 +241,7 @@ def test_without_a_timer_nothing_is_made():
     host = Node()
     timer = ("systemd-run", "--quiet", "--collect", f"--unit={UNIT}", "--on-active=25",
              "--timer-property=AccuracySec=100ms", "--property=Restart=on-failure", "--property=RestartSec=5",
-             "/usr/bin/kvmha", "drill", "at-node", "undo")  # fmt: skip
+             "/usr/bin/kvmha", "at-node", "drill-revert", "{}")  # fmt: skip
     host.failing[timer] = (1, "", "Failed to connect to bus")
     with pytest.raises(CommandError, match="Failed to connect to bus"):
         struck(host, "links-cut")

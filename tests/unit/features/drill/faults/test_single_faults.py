@@ -345,8 +345,8 @@ def test_what_an_earlier_drill_has_met_does_not_count(node):
     faults.inject_fault(node, "n2", fault("agent-killed-stop", name_of_guest="web1", uuid=UUID))
     assert daemons.read_kill_time(node) is None
     assert [pid for pid, _ in node.killed] == [700], "the guest fails, so that it is stopped"
-    hunter = next(argv for argv in node.ran if "hunt" in argv)
-    assert hunter[-5:] == ("hunt", "--guest", "web1", "--action", "stop")
+    hunter = next(argv for argv in node.ran if "drill-kill-agent" in argv)
+    assert hunter[-1] == '{"guest": "web1", "action": "stop"}'
 
 
 @pytest.mark.parametrize(("case", "volumes"), [("connected-primary", ("r0/0",)), ("disk-error-detach-primary", ())])
